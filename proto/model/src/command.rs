@@ -33,7 +33,7 @@ pub use image_follow::{TagChange, TagStep};
 pub use incident::IncidentChange;
 pub use recovery::{Rescue, Restore};
 pub use rekey::{KeyChangeOutcome, KeyChangeStep, NewKeys, RevocationProgress, RevocationStep};
-pub use report::{DaemonEnd, DaemonRestart, InstanceReport, VolumeReport};
+pub use report::{DaemonEnd, DaemonRestart, InstanceReport, LeaderLoss, VolumeReport};
 pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 pub use run::{ExecReport, NewRun, RunChange, RunStep};
 pub use standby::{FoundCopy, StandbyReport, StandbyStep, SyncReport};
@@ -315,6 +315,8 @@ pub enum Command {
     ReportRoutes { node: NodeId, failing: FailingRoutes },
     /// Reports that a node's daemon has started again.
     ReportRestart { node: NodeId, restart: DaemonRestart },
+    /// Reports that a node has a leader again, after the alert `no_leader`.
+    ReportLeaderLoss { node: NodeId, loss: LeaderLoss },
     /// Reports the progress of a run in a replica.
     ReportExec { node: NodeId, run: RunId, report: ExecReport },
     /// Reports a node's own status and facts.
@@ -473,6 +475,8 @@ impl Command {
             Command::ReportRestart { node: id, .. } => {
                 node("report_restart", id).since(level::RESTART_EVENTS, "the event of a restart")
             }
+            Command::ReportLeaderLoss { node: id, .. } => node("report_leader_loss", id)
+                .since(level::LEADER_LOSS_EVENTS, "the events of a lost leader"),
             Command::ReportExec { node: id, .. } => {
                 node("report_exec", id).since(level::JOBS, "a run")
             }

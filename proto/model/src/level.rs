@@ -440,6 +440,13 @@ pub const MISSING_CERTIFICATES: u32 = 10;
 /// The event for the promotion of a retired standby has both bounds of its time.
 pub const TIMES_OF_FORMER_STANDBYS: u32 = 10;
 
+/// Enables [`crate::entity::Failures::remedied_at`]. A failed backup is repeated once its cause may
+/// have gone, and each hour while its target fails.
+pub const PROMPT_RETRIES: u32 = 10;
+
+/// Enables [`crate::command::LeaderLoss`].
+pub const LEADER_LOSS_EVENTS: u32 = 10;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 7] = [
     ((0, 1, 0), 1),

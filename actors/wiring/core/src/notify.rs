@@ -11,10 +11,14 @@ use jaco_raft_core::{Role, Status};
 impl EffectRouter {
     /// Routes an effect of the notify core.
     pub fn from_notify(&mut self, now: Now, effect: Effect) -> Vec<Step> {
+        let reply = |op, result| Delivery::Notify(Input::Proposed { op, result });
         match effect {
             Effect::Propose { op, changes } => {
-                let reply = |op, result| Delivery::Notify(Input::Proposed { op, result });
                 self.propose_own(now, Origin::Core(op, reply), Command::ChangeIncidents { changes })
+            }
+            Effect::ReportLeaderLoss { op, node, loss } => {
+                let command = Command::ReportLeaderLoss { node, loss };
+                self.propose_own(now, Origin::Core(op, reply), command)
             }
             Effect::Send { op, channel, alert } => {
                 vec![Step::Io(Io::Notify { op, channel, alert })]

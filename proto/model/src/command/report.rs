@@ -89,3 +89,14 @@ pub enum DaemonEnd {
         until: WallMs,
     },
 }
+
+/// A time in which a node has had no leader, which it could not record then.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderLoss {
+    /// The id under which the node has sent its alerts.
+    pub incident: String,
+    /// The sentence of the problem.
+    pub summary: String,
+    pub since: WallMs,
+    pub until: WallMs,
+}

@@ -3,6 +3,7 @@
 use crate::channel::{AlertKey, Channel};
 use crate::consequences::{Consequences, is_folded};
 use crate::heartbeat::{Heartbeat, Outcome};
+use crate::leader_losses::LeaderLosses;
 use crate::leaderless::Leaderless;
 use crate::promises::Promises;
 use crate::settings::{GIVE_UP, PROPOSAL_RETRY, STARTUP};
@@ -10,7 +11,7 @@ use crate::tracker::Tracker;
 use crate::{Alert, Audience, Effect, Input, Leader};
 use jaco_kit_core::{Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::command::IncidentChange;
-use jaco_model::entity::Incident;
+use jaco_model::entity::{Incident, Node};
 use jaco_model::{Millis, NodeId, WallMs, level};
 use jaco_queries::cluster_channels;
 use jaco_state::State;
@@ -32,6 +33,7 @@ pub struct NotifyCore {
     leader: Leader,
     term: Term,
     leaderless: Leaderless,
+    leader_losses: LeaderLosses,
     heartbeat: Heartbeat,
     deadline: Option<Mono>,
 }
@@ -65,6 +67,7 @@ impl NotifyCore {
             leader: Leader::Unknown,
             term: Term::default(),
             leaderless: Leaderless::default(),
+            leader_losses: LeaderLosses::default(),
             heartbeat: Heartbeat::default(),
             deadline: None,
         }
@@ -104,6 +107,7 @@ impl NotifyCore {
                 self.leaderless.observe(now, self.leader != Leader::Unknown);
             }
             Input::Proposed { op, result } => {
+                self.leader_losses.finish(now, op, result.is_ok());
                 if self.term.proposal.take_if(|pending| *pending == op).is_some() {
                     match result {
                         Ok(()) => self.term.is_current = true,
@@ -167,6 +171,22 @@ impl NotifyCore {
         self.deadline = self.deadline.into_iter().chain(time).min();
     }
 
+    /// Keeps the incident `no_leader`, and reports it for the events once it is over.
+    fn watch_leader(&mut self, now: Now, state: &State, me: &Node) -> Option<Effect> {
+        if let Some(loss) = self.leaderless.check(now, state, me)
+            && state.feature_level() >= level::LEADER_LOSS_EVENTS
+        {
+            self.leader_losses.add(loss);
+        }
+        self.wake_at(self.leaderless.deadline());
+        if !self.leaderless.has_leader() {
+            return None;
+        }
+        let report = self.leader_losses.report(now.mono, &self.me, &mut self.ops);
+        self.wake_at(self.leader_losses.deadline());
+        report
+    }
+
     /// Returns the effects that only the leader has.
     fn lead(&mut self, now: Now, state: &Arc<State>) -> Vec<Effect> {
         if !self.decides(state) {
@@ -209,12 +229,16 @@ impl NotifyCore {
         // A new leader may not have applied the last entries. A command, even an empty one, follows
         // them in the log.
         let must_catch_up = !self.term.is_current && !state.incidents.is_empty();
-        if !must_catch_up && now.mono >= self.term.tracker.deadline().max(settled) {
-            changes.extend(self.term.tracker.check(now, state, self.speed));
-            self.term.consequences.check(now.mono, state);
+        if !must_catch_up && now.mono >= self.term.tracker.deadline() {
+            if now.mono < settled {
+                self.term.tracker.time_ends(now, state, settled);
+            } else {
+                changes.extend(self.term.tracker.check(now, state, self.speed));
+                self.term.consequences.check(now.mono, state);
+            }
         }
         if changes.is_empty() && !must_catch_up {
-            self.wake_at(Some(self.term.tracker.deadline().max(settled)));
+            self.wake_at(Some(self.term.tracker.deadline()));
             return None;
         }
         Some(self.proposal(changes))
@@ -298,9 +322,6 @@ impl Core for NotifyCore {
         let mut effects = Vec::new();
         let Some(state) = self.state.clone() else { return effects };
         let Some(me) = state.nodes.get(&self.me) else { return effects };
-        if self.channels.is_empty() {
-            return self.lead(now, &state);
-        }
         for channel in &mut self.channels {
             let is_due = |(id, phase): &AlertKey| {
                 state.incidents.get(id).and_then(|incident| incident.due_on(&channel.name))
@@ -310,8 +331,7 @@ impl Core for NotifyCore {
         }
         self.leaderless.incidents.retain(|incident| !is_done(incident, &self.channels, now));
         if !state.is_paused() {
-            self.leaderless.check(now, &state, me);
-            self.wake_at(self.leaderless.deadline());
+            effects.extend(self.watch_leader(now, &state, me));
         }
         effects.extend(self.lead(now, &state));
         self.send(now, &state, &mut effects);

@@ -1,10 +1,10 @@
 //! The effects of the core.
 
 use jaco_kit_core::OpId;
-use jaco_model::WallMs;
-use jaco_model::command::IncidentChange;
+use jaco_model::command::{IncidentChange, LeaderLoss};
 use jaco_model::entity::{Incident, IncidentPhase};
 use jaco_model::view::{Problem, ProblemKind};
+use jaco_model::{NodeId, WallMs};
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -13,6 +13,8 @@ use std::sync::Arc;
 pub enum Effect {
     /// Propose the changes as one command, then reply with [`crate::Input::Proposed`].
     Propose { op: OpId, changes: Vec<IncidentChange> },
+    /// Propose the report of this member, then reply with [`crate::Input::Proposed`].
+    ReportLeaderLoss { op: OpId, node: NodeId, loss: LeaderLoss },
     /// Make one attempt to deliver the alert, then reply with [`crate::Input::Sent`].
     Send { op: OpId, channel: String, alert: Box<Alert> },
     /// Call the URL of the heartbeat once, then reply with [`crate::Input::HeartbeatCalled`].

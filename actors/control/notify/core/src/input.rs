@@ -17,7 +17,7 @@ pub enum Input {
     /// This member has ceased to apply the log for this reason, or has resumed. Meanwhile it counts
     /// as having no leader, even if it leads.
     Stalled(Option<Fault>),
-    /// The result of [`crate::Effect::Propose`].
+    /// The result of [`crate::Effect::Propose`] or [`crate::Effect::ReportLeaderLoss`].
     Proposed {
         op: OpId,
         result: Result<(), Fault>,

@@ -4,6 +4,7 @@ use crate::settings::Delays;
 use crate::tracker::wall_time;
 use jaco_kit_core::{Mono, Now};
 use jaco_model::Fault;
+use jaco_model::command::LeaderLoss;
 use jaco_model::entity::{Incident, IncidentPhase, Node};
 use jaco_model::view::ProblemKind;
 use jaco_state::State;
@@ -54,20 +55,33 @@ impl Leaderless {
         }
     }
 
-    pub(crate) fn check(&mut self, now: Now, state: &State, me: &Node) {
-        if self.deadline().is_none_or(|at| now.mono < at) {
-            return;
+    /// Begins or ends the incident if that is due. Returns the one that it has ended.
+    pub(crate) fn check(&mut self, now: Now, state: &State, me: &Node) -> Option<LeaderLoss> {
+        if now.mono < self.deadline()? {
+            return None;
         }
         let host = &me.name;
         let at = wall_time(now, self.since);
         if let Some(open) = self.incidents.last_mut().filter(|incident| incident.end.is_none()) {
-            open.end = Some((at.max(open.since), format!("{host} has a leader again")));
-            return;
+            let until = at.max(open.since);
+            open.end = Some((until, format!("{host} has a leader again")));
+            let summary = open.problem.summary.clone();
+            return Some(LeaderLoss {
+                incident: open.id.clone(),
+                summary,
+                since: open.since,
+                until,
+            });
         }
         let problem = match &self.stall {
             Some(cause) => jaco_why::stalled(host.as_str(), cause),
             None => jaco_why::no_leader(state, host.as_str(), &BTreeSet::new()),
         };
         self.incidents.push(Incident::new(format!("{host}-{}", at.0), problem, at));
+        None
+    }
+
+    pub(crate) fn has_leader(&self) -> bool {
+        self.has_leader
     }
 }

@@ -18,6 +18,7 @@ mod channel;
 mod consequences;
 mod core;
 mod heartbeat;
+mod leader_losses;
 mod leaderless;
 mod promises;
 mod tracker;

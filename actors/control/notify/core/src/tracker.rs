@@ -8,6 +8,7 @@ use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{WallMs, level};
 use jaco_state::State;
 use jaco_why::Cause;
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +56,21 @@ impl Tracker {
     /// Brings the next check forward.
     pub(crate) fn state_changed(&mut self) {
         self.next_check = self.next_check.min(self.last_check.plus(CHECK_GAP));
+    }
+
+    /// Takes the place of [`Tracker::check`] until the daemon has `settled`. It changes no incident,
+    /// but notes when the problem of each goes, which is the time that its end will have.
+    pub(crate) fn time_ends(&mut self, now: Now, state: &Arc<State>, settled: Mono) {
+        self.last_check = now.mono;
+        self.next_check = settled;
+        let problems = LazyCell::new(|| jaco_why::problems(state, WallMs(now.wall.0)));
+        for incident in state.incidents.values().filter(|incident| incident.end.is_none()) {
+            let key = key(&incident.problem);
+            let is_present = problems.iter().any(|problem| incident.is_open_for(problem))
+                || jaco_why::ending(state, &incident.problem).is_none();
+            let timer = Timer::next(self.timers.remove(&key), is_present, now.mono);
+            self.timers.insert(key, timer);
+        }
     }
 
     /// Compares the problems with the incidents, and returns the changes that are due.

@@ -246,12 +246,19 @@ impl Cluster {
     fn perform(&mut self, core: usize, effects: Vec<Effect>) {
         for effect in effects {
             let input = match effect {
-                Effect::Propose { op, .. } if self.is_cut => {
+                Effect::Propose { op, .. } | Effect::ReportLeaderLoss { op, .. } if self.is_cut => {
                     Input::Proposed { op, result: Err(Fault::new(ErrorCode::NoLeader, "cut off")) }
                 }
                 Effect::Propose { op, changes } => {
                     self.apply(Command::ChangeIncidents { changes });
                     self.tell_all(&Input::StateChanged(Arc::new(self.state.clone())));
+                    Input::Proposed { op, result: Ok(()) }
+                }
+                Effect::ReportLeaderLoss { op, node, loss } => {
+                    // The second is the repetition after a lost reply.
+                    for loss in [loss.clone(), loss] {
+                        self.apply(Command::ReportLeaderLoss { node: node.clone(), loss });
+                    }
                     Input::Proposed { op, result: Ok(()) }
                 }
                 Effect::Send { op, channel, alert } => {

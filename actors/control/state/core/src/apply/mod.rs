@@ -120,6 +120,7 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::ChangeFollowedTag { change } => Ok(image_follow::change(tx, change)),
         Command::ReportRoutes { node, failing } => failing_routes::report(tx, node, failing),
         Command::ReportRestart { node, restart } => node::report_restart(tx, node, restart),
+        Command::ReportLeaderLoss { node, loss } => incidents::report_leader_loss(tx, node, loss),
         Command::ReportExec { node, run, report } => runs::report_exec(tx, node, run, report),
         Command::RecordSession { kind, deployment, instance } => {
             Ok(session::record(tx, *kind, deployment, instance))

@@ -81,6 +81,7 @@ pub(in crate::apply) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Faul
         | Command::ReportBackups { .. }
         | Command::ReportRoutes { .. }
         | Command::ReportRestart { .. }
+        | Command::ReportLeaderLoss { .. }
         | Command::ReportClusterBackup { .. }
         | Command::JoinNode(_)
         | Command::RejoinNode { .. }

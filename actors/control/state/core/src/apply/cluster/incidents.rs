@@ -1,9 +1,11 @@
-//! `ChangeIncidents`: opens and ends incidents, and records the delivery of their alerts.
+//! Opens and ends incidents, and records the delivery of their alerts.
 
+use super::node::unknown_node;
 use crate::apply::{Tx, events};
-use jaco_model::command::{IncidentChange, Reply};
+use jaco_model::command::{IncidentChange, LeaderLoss, Reply};
 use jaco_model::entity::{Deployment, Incident, Promise};
-use jaco_model::{DeploymentName, WallMs, level};
+use jaco_model::view::{Problem, ProblemKind};
+use jaco_model::{DeploymentName, Fault, NodeId, WallMs, level};
 
 pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> Reply {
     for (position, change) in changes.iter().enumerate() {
@@ -55,6 +57,34 @@ fn end(tx: &mut Tx<'_>, id: &str, at: WallMs, summary: &str) {
     let at = at.min(tx.now).max(incident.since);
     events::alert_ended(tx, &incident, at, summary);
     tx.state.put(Incident { end: Some((at, summary.to_owned())), ..Incident::clone(&incident) });
+}
+
+/// Records the events of an incident that a node has kept in its memory. It has sent the alerts
+/// itself, so the incident is not stored.
+pub(in crate::apply) fn report_leader_loss(
+    tx: &mut Tx<'_>,
+    node: &NodeId,
+    loss: &LeaderLoss,
+) -> Result<Reply, Fault> {
+    let host = tx.state.nodes.get(node).ok_or_else(|| unknown_node(node))?.name.to_string();
+    // A node repeats its report if the reply is lost.
+    if tx.state.events.values().any(|event| event.incident.as_ref() == Some(&loss.incident)) {
+        return Ok(Reply::Done);
+    }
+    let ending = format!("{host} has a leader again");
+    let problem = Problem {
+        kind: ProblemKind::NoLeader,
+        subject: host,
+        deployment: None,
+        summary: loss.summary.clone(),
+        hint: None,
+        command: String::new(),
+    };
+    let until = loss.until.min(tx.now);
+    let incident = Incident::new(loss.incident.clone(), problem, loss.since.min(until));
+    events::alert_began(tx, &incident);
+    events::alert_ended(tx, &incident, until, &ending);
+    Ok(Reply::Done)
 }
 
 fn set_promise(tx: &mut Tx<'_>, name: &DeploymentName, mut promise: Option<Promise>) {
