@@ -129,6 +129,8 @@ fn read_container(
         age_ms: times.and_then(|(now, started_at)| now.0.checked_sub(started_at.0)),
         cpu_ns: counters.cpu_ns,
         memory_bytes: counters.memory,
+        cache_bytes: counters.memory_cache,
+        peak_bytes: counters.memory_peak,
     })
 }
 

@@ -155,7 +155,14 @@ fn first_reading(applied_at: WallMs) -> Reading {
     reading.applied_at.insert(DEPLOYMENT.into(), applied_at);
     for name in (0..SERVICES).map(service_name) {
         let service = ServiceKey { deployment: DEPLOYMENT.into(), service: name.as_str().into() };
-        let container = ContainerReading { service, age_ms: None, cpu_ns: 0, memory_bytes: 0 };
+        let container = ContainerReading {
+            service,
+            age_ms: None,
+            cpu_ns: 0,
+            memory_bytes: 0,
+            cache_bytes: 0,
+            peak_bytes: 0,
+        };
         reading.containers.insert(name, container);
     }
     for number in 0..ROUTES {

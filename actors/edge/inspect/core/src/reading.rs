@@ -47,6 +47,10 @@ pub struct ContainerReading {
     pub cpu_ns: u64,
     /// 0 if the kernel does not count the memory of containers.
     pub memory_bytes: u64,
+    /// The inactive file cache, which `memory_bytes` leaves out.
+    pub cache_bytes: u64,
+    /// The highest sum of those two since the start. 0 if the kernel does not keep it.
+    pub peak_bytes: u64,
 }
 
 /// The name of a service's samples.

@@ -125,11 +125,33 @@ pub(crate) fn of_services(earlier: &Reading, now: &Reading) -> BTreeMap<ServiceK
     for (id, container) in &now.containers {
         let cpu_ns = cpu_time(earlier.containers.get(id), container, elapsed_ms);
         let cpu = cpu_ns.and_then(|cpu_ns| cpu_ns.checked_div(elapsed_ms * 100));
-        let memory_kib = (container.memory_bytes > 0).then_some(container.memory_bytes / 1_024);
+        let memory = highest_memory(earlier.containers.get(id), container, elapsed_ms);
+        let memory_kib = (memory > 0).then_some(memory / 1_024);
         let sample = ServiceSample { cpu: cpu.map(narrow), memory_kib: memory_kib.map(narrow) };
         services.entry(container.service.clone()).or_insert(ServiceSample::ZERO).add(sample);
     }
     services
+}
+
+/// Returns the most memory that a container is known to have used since the earlier reading.
+///
+/// The kernel keeps one peak for the whole life of a container, which only root may reset. So it
+/// tells of the time between two readings only if it has changed.
+fn highest_memory(
+    earlier: Option<&ContainerReading>,
+    now: &ContainerReading,
+    elapsed_ms: u64,
+) -> u64 {
+    let is_peak_new = match earlier {
+        Some(earlier) => now.peak_bytes != earlier.peak_bytes,
+        None => now.age_ms.is_some_and(|age_ms| age_ms <= 2 * elapsed_ms),
+    };
+    if !is_peak_new {
+        return now.memory_bytes;
+    }
+    // The cache at the peak is unknown. The larger one keeps the reading of files from looking like use.
+    let cache_bytes = now.cache_bytes.max(earlier.map_or(0, |earlier| earlier.cache_bytes));
+    now.memory_bytes.max(now.peak_bytes.saturating_sub(cache_bytes))
 }
 
 /// Returns the CPU time of a container since the earlier reading.

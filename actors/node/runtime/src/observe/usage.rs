@@ -13,6 +13,10 @@ pub struct Counters {
     pub cpu_ns: u64,
     /// Bytes without the inactive file cache, as `docker stats` counts.
     pub memory: u64,
+    /// The inactive file cache.
+    pub memory_cache: u64,
+    /// The most bytes since the container's start, with all the file cache of that moment.
+    pub memory_peak: u64,
     /// The container's limit, or else the host's memory.
     pub memory_limit: u64,
     /// Bytes received and sent.
@@ -88,6 +92,8 @@ impl Cgroup {
         let io = self.text("blkio", "blkio.throttle.io_service_bytes_recursive");
         Some(Counters {
             memory: usage.saturating_sub(cache),
+            memory_cache: cache,
+            memory_peak: self.number("memory", "memory.max_usage_in_bytes").unwrap_or(0),
             memory_limit: self.number("memory", "memory.limit_in_bytes").unwrap_or(u64::MAX),
             block: (field(&io, "Read"), field(&io, "Write")),
             pids: self.number("pids", "pids.current").unwrap_or(0),
@@ -102,6 +108,8 @@ impl Cgroup {
         let io = self.text("", "io.stat");
         Some(Counters {
             memory: self.number("", "memory.current").unwrap_or(0).saturating_sub(cache),
+            memory_cache: cache,
+            memory_peak: self.number("", "memory.peak").unwrap_or(0),
             memory_limit: self.number("", "memory.max").unwrap_or(u64::MAX),
             block: (field(&io, "rbytes"), field(&io, "wbytes")),
             pids: self.number("", "pids.current").unwrap_or(0),
@@ -179,7 +187,16 @@ mod tests {
     }
 
     fn expected(memory_limit: u64, network: (u64, u64)) -> Counters {
-        Counters { cpu_ns: 5_000, memory: 700, memory_limit, network, block: (4, 6), pids: 3 }
+        Counters {
+            cpu_ns: 5_000,
+            memory: 700,
+            memory_cache: 300,
+            memory_peak: 2_000,
+            memory_limit,
+            network,
+            block: (4, 6),
+            pids: 3,
+        }
     }
 
     #[test]
@@ -188,6 +205,7 @@ mod tests {
         let files = [
             ("system.slice/docker-abc.scope/cpu.stat", "usage_usec 5\nuser_usec 4\n"),
             ("system.slice/docker-abc.scope/memory.current", "1000\n"),
+            ("system.slice/docker-abc.scope/memory.peak", "2000\n"),
             ("system.slice/docker-abc.scope/memory.stat", "active_file 9\ninactive_file 300\n"),
             ("system.slice/docker-abc.scope/memory.max", "max\n"),
             (
@@ -208,6 +226,7 @@ mod tests {
         let files = [
             ("cpu,cpuacct/d/abc/cpuacct.usage", "5000\n"),
             ("memory/d/abc/memory.usage_in_bytes", "1000\n"),
+            ("memory/d/abc/memory.max_usage_in_bytes", "2000\n"),
             ("memory/d/abc/memory.stat", "inactive_file 1\ntotal_inactive_file 300\n"),
             ("memory/d/abc/memory.limit_in_bytes", "4096\n"),
             ("blkio/d/abc/blkio.throttle.io_service_bytes_recursive", io),

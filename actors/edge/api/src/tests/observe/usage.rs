@@ -29,8 +29,14 @@ fn ring_of_revision(deployments: &[&str], applied_at: WallMs) -> UsageStore<Vec<
         for name in deployments.iter().copied() {
             reading.applied_at.insert(name.into(), applied_at);
             let service = ServiceKey { deployment: name.into(), service: "web".into() };
-            let container =
-                ContainerReading { service, age_ms: None, cpu_ns: 0, memory_bytes: 1_024 };
+            let container = ContainerReading {
+                service,
+                age_ms: None,
+                cpu_ns: 0,
+                memory_bytes: 1_024,
+                cache_bytes: 0,
+                peak_bytes: 0,
+            };
             reading.containers.insert(name.to_owned(), container);
             let domain = format!("{name}.example.com");
             let route = RouteKey { domain, path: String::new(), deployment: name.into() };

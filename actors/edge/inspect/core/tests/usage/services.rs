@@ -15,6 +15,8 @@ pub(crate) fn container(service: &str, cpu_seconds: u64) -> ContainerReading {
         age_ms: Some(86_400_000),
         cpu_ns: cpu_seconds * 1_000_000_000,
         memory_bytes: MIB,
+        cache_bytes: 0,
+        peak_bytes: 0,
     }
 }
 
@@ -39,6 +41,38 @@ fn replicas_add_up_within_and_across_nodes_and_one_core_is_100_percent() {
     let second = Node::with([web(100), web(103)]);
     let usage = minute(Services, &[&first, &second]).services.remove(0);
     assert_eq!((usage.cpu_percent[3], usage.memory_bytes[3]), (Some(220.0), Some(3 * MIB)));
+}
+
+/// Returns the memory in the samples, of readings with 1 MiB in use and this cache and peak in MiB.
+fn memory_of(readings: [(u64, u64); 4]) -> Vec<u64> {
+    let node = Node::with(readings.map(|(cache, peak)| {
+        let (cache_bytes, peak_bytes) = (cache * MIB, peak * MIB);
+        reading([ContainerReading { cache_bytes, peak_bytes, ..container("web", 0) }])
+    }));
+    let samples = minute(Services, &[&node]).services.remove(0).memory_bytes;
+    samples.into_iter().flatten().map(|bytes| bytes / MIB).collect()
+}
+
+#[test]
+fn a_peak_of_memory_between_two_readings_is_in_one_sample() {
+    assert_eq!(memory_of([(2, 3), (2, 3), (2, 202), (2, 202)]), [1, 200, 1]);
+    // A restart resets the counter.
+    assert_eq!(memory_of([(0, 500), (0, 500), (0, 90), (0, 90)]), [1, 90, 1]);
+}
+
+#[test]
+fn the_file_cache_is_no_peak_of_memory() {
+    assert_eq!(memory_of([(0, 1), (300, 301), (600, 601), (10, 601)]), [1, 1, 1]);
+}
+
+#[test]
+fn the_peak_of_a_container_that_is_new_to_the_daemon_counts_only_if_it_is_young() {
+    for (age_ms, expected) in [(4_000, 80 * MIB), (86_400_000, MIB)] {
+        let web = container("web", 0);
+        let web = ContainerReading { age_ms: Some(age_ms), peak_bytes: 80 * MIB, ..web };
+        let node = Node::with([Reading::default(), reading([web])]);
+        assert_eq!(minute(Services, &[&node]).services[0].memory_bytes[3], Some(expected));
+    }
 }
 
 #[test]
