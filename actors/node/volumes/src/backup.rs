@@ -375,7 +375,8 @@ mod tests {
         let forgets = |may_delete, record| {
             retention(Retention::default(), may_delete, Some(&record)).is_some()
         };
-        let failures = Some(Failures { count: 1, at: WallMs(0), fault: too_slow(Millis(1)) });
+        let fault = too_slow(Millis(1));
+        let failures = Some(Failures { count: 1, at: WallMs(0), fault, remedied_at: None });
         assert!(forgets(true, record()));
         assert!(!forgets(false, record()));
         assert!(!forgets(true, GroupRecord { shrank_from: Some(300), ..record() }));

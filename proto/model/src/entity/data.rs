@@ -1,6 +1,6 @@
 //! Data groups, the copies of their volumes, and the targets of their backups.
 
-use super::{FrequentBackups, Slot};
+use super::{FrequentBackups, LastingFault, Slot};
 use crate::catalog::Members;
 use crate::data::DataSource;
 use crate::spec::IdShift;
@@ -160,6 +160,25 @@ impl GroupRecord {
         let frequent = coverage.map(|coverage| &coverage.newest);
         frequent.into_iter().chain(&self.last_backup).max_by_key(|backup| backup.time)
     }
+
+    /// Returns the failure of the frequent backups, unless it was the target's and that has taken
+    /// another backup since.
+    pub fn frequent_failure(&self) -> Option<&LastingFault> {
+        let frequent = self.frequent.as_ref()?;
+        let failure = frequent.failure.as_ref()?;
+        let has_later_backup =
+            self.last_backup.as_ref().is_some_and(|last| last.time > frequent.attempted_at);
+        if has_later_backup && failure.fault.is_about_backup_target() {
+            None
+        } else {
+            Some(failure)
+        }
+    }
+
+    /// Like [`GroupRecord::frequent_failure`], if that has lasted long enough for an alert.
+    pub fn alarming_frequent_failure(&self) -> Option<&LastingFault> {
+        self.frequent_failure().and(self.frequent.as_ref()?.alarming_failure())
+    }
 }
 
 /// A backup that retention has removed.
@@ -177,6 +196,9 @@ pub struct Failures {
     pub at: WallMs,
     /// The error of the last one.
     pub fault: Fault,
+    /// The time of a sign that the target works again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedied_at: Option<WallMs>,
 }
 
 /// A whole backup of a data group: one snapshot of its repository.

@@ -1,6 +1,6 @@
 //! The details about volumes, their copies and their backups.
 
-use crate::Fault;
+use crate::{ErrorCode, Fault};
 
 texts! {
     /// The name of a volume that its node has lost.
@@ -27,6 +27,13 @@ marks! {
 }
 
 impl Fault {
+    /// Returns true for the error of a backup whose target is away or full, which any other backup to
+    /// that target would have had too.
+    pub fn is_about_backup_target(&self) -> bool {
+        use ErrorCode::{NoSpace, TargetMissing, TargetUnavailable};
+        matches!(self.code, NoSpace | TargetMissing | TargetUnavailable)
+    }
+
     /// Adds the lowest number of a copy whose names the node has found free.
     #[must_use]
     pub fn with_free_copy(self, value: u32) -> Fault {

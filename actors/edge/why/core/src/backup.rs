@@ -6,11 +6,11 @@ use crate::endpoint::is_down;
 use crate::replica::in_progress;
 use crate::{data_move, standby};
 use jaco_model::entity::{
-    DataOperation, DataPhase, DataWork, FrequentBackups, GroupKey, GroupRecord, LastingFault,
+    DataOperation, DataPhase, DataWork, Failures, GroupKey, GroupRecord, LastingFault,
 };
 use jaco_model::view::ProblemKind;
-use jaco_model::{DeploymentName, ErrorCode, Fault};
-use jaco_reports::backup_overdue_at;
+use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
+use jaco_reports::{backup_overdue_at, next_backup};
 use jaco_state::DataGroup;
 
 /// Adds the last backup of a group that has `backup`, or each problem with its backups.
@@ -29,8 +29,7 @@ pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
         chain.add("backups", "state", Ok(detail));
         chain.warn_if(last.is_none());
         // It is too short for an alert, but whoever asks must learn of it.
-        if let Some(failure) = record.and_then(|record| record.frequent.as_ref()?.failure.as_ref())
-        {
+        if let Some(failure) = record.and_then(|record| record.frequent_failure()) {
             chain.add("backups", "state", Err(frequent_failed(key, failure).into_warning()));
         }
     }
@@ -46,8 +45,8 @@ pub(crate) fn findings(cx: Context<'_>, group: &DataGroup) -> Vec<(ProblemKind, 
     }
     let Some(record) = cx.state.data_groups.get(&group.key) else { return Vec::new() };
     let back_up = cx.state.command_for_group("backup", &group.key);
-    let failure = read_only(cx, group).or_else(|| failed(record, &back_up));
-    let lasting = record.frequent.as_ref().and_then(FrequentBackups::alarming_failure);
+    let failure = read_only(cx, group).or_else(|| failed(cx, group, record, &back_up));
+    let lasting = record.alarming_frequent_failure();
     let failure = failure.or(lasting.map(|lasting| frequent_failed(&group.key, lasting)));
     let all = [
         (ProblemKind::BackupFailed, failure),
@@ -65,16 +64,41 @@ fn read_only(cx: Context<'_>, group: &DataGroup) -> Option<BrokenLink> {
     Some(BrokenLink::new(fault.code, detail, remedy(&fault).to_owned()))
 }
 
-fn failed(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
-    let failures = record.failures.as_ref()?;
-    let times = match failures.count {
-        1 => String::new(),
-        count => format!(" {count} times in a row"),
+/// Only the next attempt can end it, so the advice says when that comes.
+fn failed(
+    cx: Context<'_>,
+    group: &DataGroup,
+    record: &GroupRecord,
+    back_up: &str,
+) -> Option<BrokenLink> {
+    let Failures { count, at, fault, .. } = record.failures.as_ref()?;
+    let key = &group.key;
+    let times = if *count == 1 { String::new() } else { format!(" {count} times in a row") };
+    let lead = if has_frequent_backup_since(record, *at) {
+        format!("the frequent backups of {key} work, but its scheduled or requested backup")
+    } else {
+        format!("the backup of {key}")
     };
-    let detail =
-        format!("the backup of {} has failed{times}: {}", record.key, failures.fault.message);
-    let fix = format!("{}; `{back_up}` then tries again", remedy(&failures.fault));
-    Some(BrokenLink::new(failures.fault.code, detail, fix))
+    let detail = format!("{lead} has failed{times}: {}", fault.message);
+    let retry = if cx.state.open_operation(key).is_some_and(is_backup) {
+        "another attempt is in progress".to_owned()
+    } else if let Some(next) = next_backup(cx.state, group) {
+        format!("the next attempt is at {next}, or at once with `{back_up}`")
+    } else {
+        format!("`{back_up}` then tries again")
+    };
+    Some(BrokenLink::new(fault.code, detail, format!("{}; {retry}", remedy(fault))))
+}
+
+fn is_backup(operation: &DataOperation) -> bool {
+    matches!(operation.work, DataWork::Backup(_))
+}
+
+/// Returns true if the line of the frequent backups in `status` is better news than one of `time`.
+fn has_frequent_backup_since(record: &GroupRecord, time: WallMs) -> bool {
+    let working = record.frequent.as_ref().filter(|frequent| frequent.failure.is_none());
+    let coverage = working.and_then(|frequent| frequent.coverage.as_ref());
+    coverage.is_some_and(|coverage| coverage.until > time)
 }
 
 fn frequent_failed(key: &GroupKey, LastingFault { since, fault }: &LastingFault) -> BrokenLink {
@@ -96,7 +120,9 @@ fn overdue(
     let key = &group.key;
     let schedule = &group.backup.as_ref()?.schedule;
     let since = record.last_backup.as_ref().map_or(record.since, |backup| backup.time);
-    let detail = format!("{key} has had no good backup since {since}; its schedule is {schedule}");
+    let lacking = if has_frequent_backup_since(record, since) { "scheduled" } else { "good" };
+    let detail =
+        format!("{key} has had no {lacking} backup since {since}; its schedule is {schedule}");
     let node = group.node.as_ref().and_then(|id| cx.state.nodes.get(id));
     let fix = match (node.filter(|node| is_down(node)), cx.state.open_operation(key)) {
         (Some(node), _) => format!(

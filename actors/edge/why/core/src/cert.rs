@@ -185,13 +185,14 @@ fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
 /// and no count, so that the alert stays the same from one attempt to the next.
 pub(crate) fn missing_link(cx: Context<'_>, domain: &str) -> Link {
     let row = certificate(cx.state, domain);
-    let Some(error) = row.last_error else {
+    let Some(error) = &row.last_error else {
         let fix = "check that `acme_enabled` is true and that no rate limit holds the order; or \
                    give the route a certificate of your own, or `tls: off`";
         return broken("pending", "no order for it has ended", fix);
     };
     let class = row.class.as_deref().unwrap_or("refused");
-    broken(code_of(class), format!("the last attempt failed: {error}"), fix_for(class, domain))
+    let fix = format!("{}{}", fix_for(class, domain), next_attempt(&row, class, cx.observed.now));
+    broken(code_of(class), format!("the last attempt failed: {error}"), fix)
 }
 
 /// Returns the link of an automatic certificate that exists.
@@ -248,6 +249,19 @@ fn order_link(chain: &mut Chain, row: &CertificateRow) {
     chain.add("order", "state", link);
 }
 
+/// Returns the clause about the next order, from its semicolon, or nothing if that is due.
+fn next_attempt(row: &CertificateRow, class: &str, now: WallMs) -> String {
+    let next = row.next_attempt_at(now).filter(|at| *at > now);
+    let next = next.map(|at| match class {
+        "preflight" => format!("; DNS is checked every minute, next at {at}"),
+        "validation" => {
+            format!("; next attempt at {at}, or within a minute after DNS points to the cluster")
+        }
+        _ => format!("; next attempt at {at}"),
+    });
+    next.unwrap_or_default()
+}
+
 /// Adds the error of the last order.
 fn last_error_link(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
     if let Some(error) = &row.last_error {
@@ -256,15 +270,7 @@ fn last_error_link(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
             1 => "once".to_owned(),
             n => format!("{n} times in a row"),
         };
-        let next = row.next_attempt_at(now).filter(|at| *at > now);
-        let next = next.map(|at| match class {
-            "preflight" => format!("; DNS is checked every minute, next at {at}"),
-            "validation" => format!(
-                "; next attempt at {at}, or within a minute after DNS points to the cluster"
-            ),
-            _ => format!("; next attempt at {at}"),
-        });
-        let next = next.unwrap_or_default();
+        let next = next_attempt(row, class, now);
         let detail = format!("failed {times} ({class}): {error}{next}");
         let fix = fix_for(class, &row.domain);
         chain.add("last_error", "state", broken(code_of(class), detail, fix));

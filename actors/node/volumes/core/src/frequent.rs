@@ -16,6 +16,9 @@ use jaco_wire::agent::MaintenanceLevel;
 /// Listing all packs is the one step whose cost grows with the repository, so it is rare.
 const MAINTENANCE_INTERVAL: Millis = Millis::secs(3_600);
 
+/// Replaces that interval after a failure of the target, whose problem lasts until the next success.
+const MAINTENANCE_RETRY: Millis = Millis::secs(5 * 60);
+
 /// Only a prune merges the index files, of which each backup adds one or two.
 const PRUNE_INTERVAL: Millis = Millis::secs(86_400);
 
@@ -179,9 +182,11 @@ fn before_first(began_at: WallMs) -> FrequentBackups {
 pub fn due_maintenance(last: Option<&FrequentBackups>, now: WallMs) -> MaintenanceLevel {
     let Some(last) = last else { return MaintenanceLevel::Thin };
     let is_over = |since: WallMs, interval| since > now || since.after(interval) <= now;
+    let is_failing = last.maintenance_fault.as_ref().is_some_and(Fault::is_about_backup_target);
+    let interval = if is_failing { MAINTENANCE_RETRY } else { MAINTENANCE_INTERVAL };
     // A failed attempt may have left packs that no index names, which the next one need not upload.
-    let is_due = last.failure.is_some()
-        || last.maintained_at.is_none_or(|since| is_over(since, MAINTENANCE_INTERVAL));
+    let is_due =
+        last.failure.is_some() || last.maintained_at.is_none_or(|since| is_over(since, interval));
     if !is_due {
         return MaintenanceLevel::None;
     }

@@ -55,8 +55,11 @@ fn take_over_command(BackupTarget { name, url, .. }: &BackupTarget) -> String {
 pub fn next_backup_step(state: &State, group: &DataGroup) -> Option<(WallMs, DataStep)> {
     let (record, timetable) = schedule_in_effect(state, group)?;
     let scheduled = timetable.next_after(record.done_until).map(|at| (at, Some(at)));
-    let retry =
-        if state.open_operation(&group.key).is_some() { None } else { backup_retry_at(record) };
+    let retry = if state.open_operation(&group.key).is_some() {
+        None
+    } else {
+        backup_retry_at(state, record)
+    };
     let (at, time) = scheduled.into_iter().chain(retry.map(|at| (at, None))).min()?;
     Some((at, DataStep::BackUp { group: group.key.clone(), time }))
 }

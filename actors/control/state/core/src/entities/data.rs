@@ -19,7 +19,10 @@ impl Entity for GroupRecord {
         visit(&mut self.since);
         visit(&mut self.done_until);
         self.last_backup.iter_mut().for_each(|backup| visit(&mut backup.time));
-        self.failures.iter_mut().for_each(|failures| visit(&mut failures.at));
+        if let Some(failures) = &mut self.failures {
+            visit(&mut failures.at);
+            failures.remedied_at.iter_mut().for_each(&mut *visit);
+        }
         if let Some(frequent) = &mut self.frequent {
             visit(&mut frequent.attempted_at);
             visit(&mut frequent.pruned_at);

@@ -87,8 +87,7 @@ fn protection(state: &State, group: &DataGroup, now: WallMs) -> Protection {
         state.data_groups.get(&group.key).filter(|record| record.newest_backup().is_some());
     let Some(record) = record else { return Protection::NeverSucceeded };
     let is_overdue = backup_overdue_at(state, group).is_some_and(|overdue_at| overdue_at <= now);
-    let is_failing = record.failures.is_some()
-        || record.frequent.as_ref().is_some_and(|frequent| frequent.alarming_failure().is_some());
+    let is_failing = record.failures.is_some() || record.alarming_frequent_failure().is_some();
     if is_failing || is_overdue || state.check_target_writable(&backup.to).is_err() {
         return Protection::Lapsed;
     }

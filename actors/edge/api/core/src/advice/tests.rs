@@ -215,7 +215,8 @@ impl World {
             }),
             ["failed", service] => self.edit_record(service, |record| {
                 let fault = Fault::new(ErrorCode::TargetUnavailable, "no answer");
-                record.failures = Some(Failures { count: 1, at: WallMs(0), fault });
+                record.failures =
+                    Some(Failures { count: 1, at: WallMs(0), fault, remedied_at: None });
             }),
             ["written", path] => {
                 let file = written_file(path);

@@ -24,11 +24,12 @@ pub fn views(state: &State, name: &DeploymentName) -> Vec<FrequentBackupsView> {
 pub fn view(state: &State, group: &DataGroup) -> Option<FrequentBackupsView> {
     let spec = group.backup.as_ref()?;
     let every = spec.every?;
-    let progress = state.data_groups.get(&group.key).and_then(|record| record.frequent.as_ref());
+    let record = state.data_groups.get(&group.key);
+    let progress = record.and_then(|record| record.frequent.as_ref());
     let stretch = progress.and_then(|progress| progress.stretch);
     let stretch = stretch.filter(|stretch| stretch.interval > every);
     let coverage = progress.and_then(|progress| progress.coverage.as_ref());
-    let failure = progress.and_then(|progress| progress.failure.as_ref());
+    let failure = record.and_then(|record| record.frequent_failure());
     Some(FrequentBackupsView {
         group: group.key.to_string(),
         every_ms: every.0,

@@ -31,8 +31,13 @@ fn find(state: &State, now: WallMs) -> Option<Problem> {
         (ProblemKind::BackupOverdue, summary)
     };
     let target = state.backup_settings()?.target;
+    // A backup by hand does not end the problem, so its user must know what does.
+    let failure = state.cluster_backup()?.failure.as_ref();
+    let retry =
+        failure.map(|failure| format!("; the schedule tries again by {}", failure.retry_at));
+    let retry = retry.unwrap_or_default();
     let hint = match state.check_target_writable(target) {
-        Ok(()) => Some(format!("try the target with `jaco backup --to {target}`")),
+        Ok(()) => Some(format!("try the target with `jaco backup --to {target}`{retry}")),
         Err(fault) => fault.detail("hint").map(str::to_owned),
     };
     Some(Problem {
@@ -92,6 +97,8 @@ mod tests {
         let report = |failure| Command::ReportClusterBackup { node: "n1".into(), due, failure };
         let failed = commit(state, 26, report(Some("full".to_owned()))).remove(0);
         assert_eq!((failed.kind, failed.subject.as_str()), (ProblemKind::BackupFailed, "cluster"));
+        let retry_at = WallMs(START + 26 * 3_600_000 + 600_000);
+        assert!(failed.hint.as_ref().unwrap().ends_with(&format!("tries again by {retry_at}")));
         assert!(commit(state, 27, report(None)).is_empty());
         assert_eq!(ending(state, &failed).unwrap(), "cluster takes its backups again");
     }

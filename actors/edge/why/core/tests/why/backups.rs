@@ -7,7 +7,7 @@ use jaco_model::command::{
     NewRestore, Step, VolumeReport,
 };
 use jaco_model::entity::{
-    Backup, BackupTarget, Contents, DataPhase, FrequentBackups, GroupKey, InstanceState,
+    Backup, BackupTarget, Contents, Coverage, DataPhase, FrequentBackups, GroupKey, InstanceState,
     LastingFault, MoveEstimate, MoveOptions, NodeStatus, Part, PartKind, Slot, Tombstone,
 };
 use jaco_model::spec::{BackupSpec, Mount, MountKind, Retention, VolumeSpec};
@@ -31,6 +31,7 @@ impl World {
                 self.send(Command::Apply(Box::new(request)));
             }
             ["frequent", "fail", "for", minutes] => self.fail_frequently(minutes.parse().unwrap()),
+            ["frequent", "stores"] => self.store_frequently(),
             ["apply", "restoring"] => {
                 let restores = vec![self.restore()];
                 self.send(Command::Apply(Box::new(ApplyDeployment { restores, ..vault(true) })));
@@ -72,6 +73,24 @@ impl World {
             pruned_at: since,
             maintenance_fault: None,
         };
+        self.report_frequent(progress);
+    }
+
+    fn store_frequently(&mut self) {
+        let now = self.state.cluster_time().after(Millis::secs(1));
+        let newest = Backup { time: now, ..self.backup(1_000) };
+        self.report_frequent(FrequentBackups {
+            attempted_at: now,
+            stretch: None,
+            coverage: Some(Coverage { oldest: now, newest, until: now, full_backup_cause: None }),
+            failure: None,
+            maintained_at: None,
+            pruned_at: now,
+            maintenance_fault: None,
+        });
+    }
+
+    fn report_frequent(&mut self, progress: FrequentBackups) {
         let report =
             DataReport::FrequentBackup { group: group(), target: TARGET.to_owned(), progress };
         self.send(Command::ReportData { node: "n2".into(), report: Box::new(report) });

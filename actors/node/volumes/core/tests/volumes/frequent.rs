@@ -148,3 +148,15 @@ fn only_full_backups_of_postgres_in_a_row_stretch_the_interval() {
     let times = Vec::from_iter(records.iter().map(|(_, record)| record.attempted_at.0 / 1_000));
     assert_eq!(times[..4], [0, 60, 150, 210]);
 }
+
+#[test]
+fn maintenance_that_the_target_has_failed_is_repeated_after_five_minutes() {
+    let due_after = |code, minutes| {
+        let fault = Some(Fault::new(code, "as reported"));
+        let failed = FrequentAttempt { maintenance: MaintenanceLevel::Thin, fault, ..success(0) };
+        due_maintenance(Some(&EACH_MINUTE.after(None, failed)), WallMs(minutes * MINUTE))
+    };
+    assert_eq!(due_after(ErrorCode::NoSpace, 4), MaintenanceLevel::None);
+    assert_eq!(due_after(ErrorCode::NoSpace, 5), MaintenanceLevel::Thin);
+    assert_eq!(due_after(ErrorCode::BackupInvalid, 5), MaintenanceLevel::None);
+}

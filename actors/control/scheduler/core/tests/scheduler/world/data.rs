@@ -6,8 +6,8 @@ use jaco_model::command::{
     Command, DataChange, DataReport, DataStep, Maintenance, NewPromotion, NewRestore,
 };
 use jaco_model::entity::{
-    CopyKey, DataOperation, DataPhase, DataWork, GroupKey, NodeStatus, Part, PartKind,
-    PromotionKind, RestoreOptions, Role, Volume, VolumeCopy,
+    CopyKey, Coverage, DataOperation, DataPhase, DataWork, FrequentBackups, GroupKey, LastingFault,
+    NodeStatus, Part, PartKind, PromotionKind, RestoreOptions, Role, Volume, VolumeCopy,
 };
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{NodeId, WallMs};
@@ -27,7 +27,9 @@ use jaco_state::{DataGroup, State, host_of};
 /// - `apply <group> <host> <volume>…` applies the spec with such a restore
 /// - `work [shrank]`: the nodes take the next step of each operation, and mark their copies
 /// - `phase <group> <phase>` reports a backup's progress, and `turns` lists those that may begin
-/// - `fail <group>`, `rm <name> <host> <number>`, `delete`, `list`
+/// - `frequent <group> fails|idle|stores` reports a frequent backup
+/// - `fail <group> [<code>]`, `rm <name> <host> <number>`, `delete`, `list`
+/// - `next` prints the seconds until the next backup of each group
 pub(crate) fn run(world: &mut World, spec: &DeploymentSpec, text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     let key = |text: &str| {
@@ -59,9 +61,10 @@ pub(crate) fn run(world: &mut World, spec: &DeploymentSpec, text: &str) -> Strin
             fixtures::report(&world.node_id(host), DataReport::Kept { copy })
         }
         ["delete"] => Command::Delete { deployment: spec.name.clone(), volumes: true },
-        ["fail", group] => {
+        ["frequent", group, outcome] => frequent(world, key(group), outcome),
+        ["fail", group, ref code @ ..] => {
             let DataOperation { id, node, .. } = world.state.open_operation(&key(group)).unwrap();
-            let fault = super::fault("target_unavailable", None);
+            let fault = super::fault(code.first().unwrap_or(&"target_unavailable"), None);
             fixtures::report(node, DataReport::Failed { operation: *id, fault })
         }
         ["phase", group, name] => {
@@ -75,6 +78,7 @@ pub(crate) fn run(world: &mut World, spec: &DeploymentSpec, text: &str) -> Strin
             work(world, more == ["shrank"]);
             return String::new();
         }
+        ["next"] => return next(world),
         ["list"] => return list(world),
         _ => panic!("no such command: {text}"),
     };
@@ -219,6 +223,32 @@ fn turns(world: &World) -> String {
 }
 
 /// Lists the groups with their newest operations, the volumes and the copies.
+fn frequent(world: &World, group: GroupKey, outcome: &str) -> Command {
+    let now = WallMs(world.clock().wall.0);
+    let node = world.state.group(&group).unwrap().node.unwrap();
+    let stored_at = if outcome == "stores" { now } else { WallMs(0) };
+    let newest = fixtures::backup(stored_at, Vec::new());
+    let fault = super::fault("target_unavailable", None);
+    let progress = FrequentBackups {
+        attempted_at: now,
+        stretch: None,
+        coverage: Some(Coverage { oldest: WallMs(0), newest, until: now, full_backup_cause: None }),
+        failure: (outcome == "fails").then_some(LastingFault { since: now, fault }),
+        maintained_at: None,
+        pruned_at: now,
+        maintenance_fault: None,
+    };
+    let target = "offsite".to_owned();
+    fixtures::report(&node, DataReport::FrequentBackup { group, target, progress })
+}
+
+fn next(world: &World) -> String {
+    let state = &world.state;
+    let groups = state.deployments.keys().flat_map(|name| state.groups_of(name));
+    let times = groups.filter_map(|group| next_backup(state, &group));
+    times.map(|at| format!("in {}s\n", at.0.saturating_sub(world.clock().wall.0) / 1_000)).collect()
+}
+
 fn list(world: &World) -> String {
     let state = &world.state;
     let groups = state.deployments.keys().flat_map(|name| state.groups_of(name));

@@ -75,8 +75,8 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         "stays" => service.on_node_loss.action = NodeLossAction::Wait,
         "standby" => service.standby = Some(super::standbys::spec(value)),
         "job" => set_job(service, value),
-        "backup" | "dump" | "exclude" | "live" | "anonymous" | "per_replica" | "external"
-        | "target" => set_data(deployment, service, key, value),
+        "backup" | "every" | "dump" | "exclude" | "live" | "anonymous" | "per_replica"
+        | "external" | "target" => set_data(deployment, service, key, value),
         _ => set_placement(service, key, value),
     }
 }
@@ -89,6 +89,7 @@ fn set_data(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &st
                 Dump { command: vec!["dump".to_owned()], name: "all".to_owned(), user: None };
             service.backup.as_mut().expect("a backup").dump = Some(dump);
         }
+        "every" => service.backup.as_mut().expect("a backup").every = Some(Millis::secs(60)),
         "exclude" => service.backup.as_mut().expect("a backup").exclude.push(value.to_owned()),
         "external" => deployment.volumes.get_mut(value).expect("a volume").external = true,
         "target" => {

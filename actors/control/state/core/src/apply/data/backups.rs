@@ -11,7 +11,7 @@ use jaco_model::entity::{
     AuditType, Backup, DataOperation, DataPhase, DataWork, Failures, FrequentBackups, GroupKey,
     GroupRecord,
 };
-use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
 
 pub(in crate::apply) fn start_now(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
     let group = find(tx, key)?;
@@ -61,7 +61,7 @@ fn due_at(state: &State, group: &DataGroup, time: Option<WallMs>) -> Option<Wall
     match time {
         Some(time) if time > record.done_until => Some(time),
         Some(_) => None,
-        None => backup_retry_at(record),
+        None => backup_retry_at(state, record),
     }
 }
 
@@ -167,7 +167,49 @@ pub(super) fn record_frequent(
     if progress.coverage.is_some() {
         targets::record_repository(tx, target, key.to_string());
     }
+    if tx.state.data_groups.get(key).is_some_and(|record| shows_recovery(record, progress)) {
+        record_remedy(tx, key);
+    }
     update(tx, key, |record| record.frequent = Some(progress.clone()));
+}
+
+/// Returns true if a frequent backup suggests that the cause of a failed backup has gone.
+///
+/// Frequent backups may work all along, as when only a dump is too large for the target. Their mere
+/// success therefore counts only after the first failure, or that dump would be made each minute.
+fn shows_recovery(record: &GroupRecord, progress: &FrequentBackups) -> bool {
+    let (Some(failures), Some(coverage)) = (&record.failures, &progress.coverage) else {
+        return false;
+    };
+    if progress.failure.is_some() || progress.attempted_at < failures.at {
+        return false;
+    }
+    let had_failed = record.frequent.as_ref().is_some_and(|last| last.failure.is_some());
+    // Without changed files it writes nothing, and so succeeds also on a full target.
+    let has_written = coverage.newest.time > failures.at;
+    had_failed || (has_written && failures.count == 1 && failures.fault.is_about_backup_target())
+}
+
+/// Lets the failed backups to a target be repeated, which has just been added again.
+pub(super) fn record_remedy_of_target(tx: &mut Tx<'_>, target: &str) {
+    let failing = tx.state.data_groups.values().filter(|record| record.failures.is_some());
+    let mut groups = Vec::from_iter(failing.filter_map(|record| tx.state.group(&record.key)));
+    groups.retain(|group| group.backup.as_ref().is_some_and(|backup| backup.to == target));
+    for group in groups {
+        record_remedy(tx, &group.key);
+    }
+}
+
+fn record_remedy(tx: &mut Tx<'_>, key: &GroupKey) {
+    if tx.state.feature_level() < level::PROMPT_RETRIES {
+        return;
+    }
+    let now = tx.now;
+    update(tx, key, |record| {
+        if let Some(failures) = &mut record.failures {
+            failures.remedied_at.get_or_insert(now);
+        }
+    });
 }
 
 /// Records damage in a repository, if a group is backed up to it. The next backup judges it anew.
@@ -184,7 +226,7 @@ pub(super) fn record_failure(tx: &mut Tx<'_>, key: &GroupKey, mut fault: Fault) 
     let at = tx.now;
     update(tx, key, |record| {
         let count = record.failures.as_ref().map_or(1, |failures| failures.count.saturating_add(1));
-        record.failures = Some(Failures { count, at, fault });
+        record.failures = Some(Failures { count, at, fault, remedied_at: None });
     });
 }
 

@@ -25,6 +25,7 @@ pub(super) fn store(tx: &mut Tx<'_>, new: &BackupTarget) -> Result<Reply, Fault>
     }
     let owned = tx.state.owns_target(&target).to_string();
     tx.state.put(target);
+    super::backups::record_remedy_of_target(tx, name);
     let facts = [("target", name.clone()), ("url", new.url.clone()), ("owned", owned)];
     tx.audit(AuditType::BackupTargetAdd, &facts);
     Ok(Reply::Done)

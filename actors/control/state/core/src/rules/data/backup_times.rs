@@ -2,12 +2,16 @@
 
 use super::data_group::DataGroup;
 use crate::State;
-use jaco_model::entity::{GroupOwner, GroupRecord};
+use jaco_model::entity::{Failures, GroupOwner, GroupRecord};
 use jaco_model::spec::{BackupSpec, Capture, Dump};
-use jaco_model::{Millis, ServiceName, WallMs};
+use jaco_model::{Millis, ServiceName, WallMs, level};
 
-/// The delays after consecutive failures. After the last one, the schedule starts the next attempt.
+/// The delays after consecutive failures. The last one is repeated while the target fails. After any
+/// other failure, the schedule starts the next attempt.
 const RETRY_DELAYS: [Millis; 3] = [Millis::secs(300), Millis::secs(900), Millis::secs(3_600)];
+
+/// The time in which the services start after the return of their node, or after an apply.
+const START_TIME: Millis = Millis::secs(60);
 
 impl State {
     /// Returns true if a backup takes its data from a command in a service that is stopped.
@@ -53,8 +57,28 @@ impl DataGroup {
 }
 
 /// Returns the time at which a failed backup is repeated.
-pub fn backup_retry_at(record: &GroupRecord) -> Option<WallMs> {
+///
+/// Only a success ends the problem `backup_failed`. So the retry does not wait for its delay once
+/// something has happened that may have removed the cause. Each such event leads to one attempt.
+pub fn backup_retry_at(state: &State, record: &GroupRecord) -> Option<WallMs> {
     let failures = record.failures.as_ref()?;
-    let attempt = failures.count.checked_sub(1)? as usize % (RETRY_DELAYS.len() + 1);
-    Some(WallMs(failures.at.0.saturating_add(RETRY_DELAYS.get(attempt)?.0)))
+    let delayed = retry_delay(state, failures).map(|delay| failures.at.after(delay));
+    if state.feature_level() < level::PROMPT_RETRIES {
+        return delayed;
+    }
+    let working = state.nodes.values().filter(|node| state.can_act(&node.id));
+    let returns = working.filter_map(|node| node.liveness_since.max(node.engine_since));
+    let applied = state.current(&record.key.deployment).map(|revision| revision.applied_at);
+    let changed_at = returns.chain(applied).filter(|at| *at > failures.at).min();
+    let after_change = changed_at.map(|at| at.after(START_TIME));
+    [delayed, after_change, failures.remedied_at].into_iter().flatten().min()
+}
+
+fn retry_delay(state: &State, failures: &Failures) -> Option<Millis> {
+    let n_retries = failures.count.checked_sub(1)? as usize;
+    // Nothing tells the cluster when somebody makes room in a target.
+    if state.feature_level() >= level::PROMPT_RETRIES && failures.fault.is_about_backup_target() {
+        return RETRY_DELAYS.get(n_retries).or(RETRY_DELAYS.last()).copied();
+    }
+    RETRY_DELAYS.get(n_retries % (RETRY_DELAYS.len() + 1)).copied()
 }
