@@ -1,7 +1,7 @@
 //! The life of an agent: it fetches its task, performs it on another thread, and sends the result.
 //!
 //! Meanwhile the first thread waits on the first connection. So the agent ends as soon as its daemon
-//! does, whatever the task is blocked on.
+//! does, whatever the task is blocked on. The daemon may answer a result with a further task.
 
 use crate::daemon::{Connection, Daemon};
 use crate::{
@@ -12,7 +12,7 @@ use jaco_kit::Branch;
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::{Answer, Outcome, Reply, Request, Task};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,36 +42,46 @@ pub fn perform(socket: &Path) -> Result<(), Fault> {
 }
 
 struct Agent {
-    daemon: Daemon,
+    socket: PathBuf,
     first: Connection,
     has_finished: AtomicBool,
 }
 
 impl Agent {
     fn connect(socket: &Path) -> Result<Arc<Agent>, Fault> {
-        let daemon = Daemon::at(socket);
-        let first = daemon.connect()?;
-        Ok(Arc::new(Agent { daemon, first, has_finished: AtomicBool::new(false) }))
+        let first = Daemon::at(socket).connect()?;
+        let socket = socket.to_owned();
+        Ok(Arc::new(Agent { socket, first, has_finished: AtomicBool::new(false) }))
     }
 
     fn work(self: Arc<Self>) -> Result<(), Fault> {
         self.first.send(&Request::Task, &[])?;
         let (reply, _) = self.first.receive::<Reply>()?;
-        let Answer::Task(task) = reply? else { return Err(defect("it has received no task")) };
-        let is_server = matches!(*task, Task::Serve { .. });
-        let agent = Arc::clone(&self);
+        let Answer::Task(mut task) = reply? else { return Err(defect("it has received no task")) };
+        loop {
+            let is_server = matches!(*task, Task::Serve { .. });
+            self.begin(task);
+            task = match self.first.receive::<Reply>() {
+                Ok((Ok(Answer::Task(next)), _)) => next,
+                Ok((reply, _)) => return reply.map(drop),
+                // A server has no result: the daemon ends it by closing this connection.
+                Err(_) if is_server => return Ok(()),
+                Err(fault) => return Err(fault),
+            };
+        }
+    }
+
+    /// Starts the thread of a task. It gets new connections, because the daemon closes those of the
+    /// task before.
+    fn begin(self: &Arc<Self>, task: Box<Task>) {
+        self.has_finished.store(false, Ordering::SeqCst);
+        let agent = Arc::clone(self);
         let started = jaco_kit::task::thread(Branch::Root, "task", move || {
-            let result = jaco_kit::task::catch(|| dispatch(&agent.daemon, *task));
+            let result = jaco_kit::task::catch(|| dispatch(&Daemon::at(&agent.socket), *task));
             agent.finish(result.unwrap_or_else(|panic| Err(defect(&panic))));
         });
         if let Err(error) = started {
             self.finish(Err(defect(&format!("it cannot start a thread: {error}"))));
-        }
-        match self.first.receive::<Reply>() {
-            Ok((reply, _)) => reply.map(drop),
-            // A server has no result: the daemon ends it by closing this connection.
-            Err(_) if is_server => Ok(()),
-            Err(fault) => Err(fault),
         }
     }
 

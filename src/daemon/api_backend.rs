@@ -30,7 +30,7 @@ use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_kit::{Branch, Clock, Supervisor, task};
 use jaco_membership::Host;
 use jaco_model::access::Rights;
-use jaco_model::catalog::{Catalog, ExportForm};
+use jaco_model::catalog::{Catalog, Catalogs, ExportForm};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
@@ -46,6 +46,7 @@ use jaco_sessions::Work;
 use jaco_state::State;
 use jaco_volumes::{MeasuredPart, MoveProgress, SyncFigures, Volumes};
 use jaco_why::{Listener, ListenerAnswers};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -173,8 +174,13 @@ impl Backend for DaemonBackend {
         Box::pin(self.channels.rpc.call(leader, ReadFollowPolls))
     }
 
-    fn list_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
-        Box::pin(self.volumes.clone().list_backups(target.to_owned(), group.clone()))
+    fn list_backups(
+        &self,
+        target: &str,
+        groups: BTreeSet<GroupKey>,
+        limit: Option<Duration>,
+    ) -> BoxFuture<Result<Catalogs, Fault>> {
+        Box::pin(self.volumes.clone().list_backups(target.to_owned(), groups, limit))
     }
 
     fn check_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {

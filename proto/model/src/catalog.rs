@@ -19,10 +19,13 @@ pub use histories::WalHistory;
 pub use members::{ExportForm, Member, Members, Selection};
 pub use retention::{Policy, REQUESTED_KEPT, Verdict};
 
-use crate::entity::Backup;
-use crate::{Millis, WallMs};
+use crate::entity::{Backup, GroupKey};
+use crate::{Fault, Millis, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+/// The catalog of each group that was asked for, or the reason why it was not read.
+pub type Catalogs = BTreeMap<GroupKey, Result<Catalog, Fault>>;
 
 /// The difference between two clocks up to which neither counts as wrong.
 const CLOCK_TOLERANCE: Millis = Millis::secs(300);

@@ -93,7 +93,7 @@ fn answer_need(world: &World, need: Need, facts: &mut Facts) {
             }
         }
         // Each scenario applies its groups once, before their first backup.
-        Need::Backups(queries) | Need::BackupsToRestore(queries) => {
+        Need::Backups(queries) => {
             for query in queries {
                 let target = query.target.clone();
                 let group = query.group.clone();

@@ -27,7 +27,7 @@ use jaco_inspect::{Inventory, InventoryRequest, LogNodes, MeasureUsage, Usages};
 use jaco_inspect_core::{Excerpt, ExcerptRequest, UsageStore};
 use jaco_kit::Clock;
 use jaco_model::access::Rights;
-use jaco_model::catalog::{Catalog, ExportForm, Notes, WalHistory};
+use jaco_model::catalog::{Catalog, Catalogs, ExportForm, Notes, WalHistory};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
@@ -78,6 +78,8 @@ pub(crate) struct TestDaemon {
     pub(crate) unreadable_snapshots: Mutex<Vec<String>>,
     /// The failure of each list of a repository.
     pub(crate) repository_faults: Mutex<BTreeMap<String, Fault>>,
+    /// The requests for lists of backups so far.
+    pub(crate) n_listings: AtomicUsize,
     pub(crate) rings: Mutex<BTreeMap<NodeId, UsageStore<Vec<u8>>>>,
     pub(crate) logs: Arc<TestLogs>,
     pub(crate) disks: Mutex<Disks>,
@@ -129,6 +131,7 @@ impl TestDaemon {
             wal_histories: Mutex::default(),
             unreadable_snapshots: Mutex::default(),
             repository_faults: Mutex::default(),
+            n_listings: AtomicUsize::default(),
             rings: Mutex::default(),
             logs: Arc::default(),
             disks: Mutex::default(),
@@ -212,6 +215,24 @@ fn unsupported<T: Send + 'static>() -> BoxFuture<Result<T, Fault>> {
     Box::pin(async { Err(Fault::new(ErrorCode::Unsupported, "a test daemon cannot do this")) })
 }
 
+impl TestDaemon {
+    fn catalog(&self, group: &GroupKey) -> Result<Catalog, Fault> {
+        if let Some(fault) = self.repository_faults.lock().unwrap().get(&group.to_string()) {
+            return Err(fault.clone());
+        }
+        let backups = self.backups.lock().unwrap().get(&group.to_string()).cloned();
+        if group.is_project() && backups.is_none() {
+            return Ok(Catalog::default());
+        }
+        Ok(Catalog {
+            notes: self.backup_notes.lock().unwrap().clone(),
+            unreadable: self.unreadable_snapshots.lock().unwrap().clone(),
+            histories: self.wal_histories.lock().unwrap().clone(),
+            ..Catalog::of(backups.unwrap_or_default())
+        })
+    }
+}
+
 impl Backend for TestDaemon {
     fn init(&self, _: Option<String>) -> BoxFuture<Result<InitView, Fault>> {
         let (cluster_id, name, node) = ("c1".to_owned(), "test".to_owned(), "a".to_owned());
@@ -283,26 +304,19 @@ impl Backend for TestDaemon {
         })))
     }
 
-    fn list_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
-        if let Some(fault) = self.repository_faults.lock().unwrap().get(&group.to_string()) {
-            return Box::pin(ready(Err(fault.clone())));
-        }
-        let backups = self.backups.lock().unwrap().get(&group.to_string()).cloned();
-        let notes = self.backup_notes.lock().unwrap().clone();
-        if group.is_project() && backups.is_none() {
-            return Box::pin(ready(Ok(Catalog::default())));
-        }
-        let unreadable = self.unreadable_snapshots.lock().unwrap().clone();
-        Box::pin(ready(Ok(Catalog {
-            notes,
-            unreadable,
-            histories: self.wal_histories.lock().unwrap().clone(),
-            ..Catalog::of(backups.unwrap_or_default())
-        })))
+    fn list_backups(
+        &self,
+        _: &str,
+        groups: BTreeSet<GroupKey>,
+        _: Option<Duration>,
+    ) -> BoxFuture<Result<Catalogs, Fault>> {
+        self.n_listings.fetch_add(1, Ordering::Relaxed);
+        let catalogs = groups.into_iter().map(|group| (group.clone(), self.catalog(&group)));
+        Box::pin(ready(Ok(catalogs.collect())))
     }
 
-    fn check_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
-        self.list_backups(target, group)
+    fn check_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
+        Box::pin(ready(self.catalog(group)))
     }
 
     /// The bytes say what was exported.

@@ -130,6 +130,27 @@ impl IdleAgent {
     pub(crate) async fn perform_promptly(self, task: Task) -> Result<Outcome, Fault> {
         self.assign(task).await?.run_promptly(|_| std::future::pending()).await
     }
+
+    /// Performs a task that only reads its repository. After a success the agent can take another.
+    pub(crate) async fn read(
+        self,
+        task: Task,
+        store: &dyn Store,
+    ) -> Result<(Outcome, IdleAgent), Fault> {
+        let mounts = self.mounts.clone();
+        let mut agent = self.assign(task).await?;
+        let Agent { first, socket, container, failure } = &mut agent;
+        let work = serve_all(socket, Some(store), &());
+        match await_result(first, container, *failure, work).await {
+            Ok(outcome) => Ok((outcome, IdleAgent { agent, mounts })),
+            Err(fault) => {
+                let Agent { first, container, .. } = agent;
+                drop(first);
+                container.remove().await;
+                Err(fault)
+            }
+        }
+    }
 }
 
 impl Agent {
@@ -162,12 +183,12 @@ impl Agent {
         store: Option<&dyn Store>,
         session: &impl Session,
     ) -> Result<Outcome, Fault> {
-        self.run_with(|socket| serve_all(socket, store, session)).await
+        self.run_with(|socket| async move { serve_all(&socket, store, session).await }).await
     }
 
     /// Performs a task that only reads its repository, as [`Agent::run_promptly`] does.
     pub(crate) async fn read_promptly(self, store: &dyn Store) -> Result<Outcome, Fault> {
-        self.run_promptly(|socket| serve_all(socket, Some(store), &())).await
+        self.run_promptly(|socket| async move { serve_all(&socket, Some(store), &()).await }).await
     }
 
     /// Runs `work` on the further connections until it or the task ends.
@@ -197,21 +218,31 @@ impl Agent {
         work: impl FnOnce(Socket) -> F,
     ) -> (Result<Outcome, Fault>, AgentContainer) {
         let Agent { mut first, socket, mut container, failure } = self;
-        let result = tokio::select! {
-            biased;
-            last = first.receive() => match last {
-                Ok((Request::Finish(result), _)) => Some(*result),
-                _ => None,
-            },
-            result = work(socket) => Some(result),
-        };
-        let result = match result {
-            Some(result) => result,
-            None => Err(explain_death(failure, &mut container).await),
-        };
+        let result = await_result(&mut first, &mut container, failure, work(socket)).await;
         // The agent exits once this connection closes.
         drop(first);
         (result, container)
+    }
+}
+
+/// Runs `work` until it ends, or until the agent sends the result of its task on `first`.
+async fn await_result(
+    first: &mut Connection,
+    container: &mut AgentContainer,
+    failure: ErrorCode,
+    work: impl Future<Output = Result<Outcome, Fault>>,
+) -> Result<Outcome, Fault> {
+    let result = tokio::select! {
+        biased;
+        last = first.receive() => match last {
+            Ok((Request::Finish(result), _)) => Some(*result),
+            _ => None,
+        },
+        result = work => Some(result),
+    };
+    match result {
+        Some(result) => result,
+        None => Err(explain_death(failure, container).await),
     }
 }
 
@@ -284,7 +315,7 @@ async fn greet(socket: &Socket) -> io::Result<Connection> {
 
 /// Answers the requests of all further connections. It completes only with an error.
 async fn serve_all(
-    socket: Socket,
+    socket: &Socket,
     store: Option<&dyn Store>,
     session: &impl Session,
 ) -> Result<Outcome, Fault> {

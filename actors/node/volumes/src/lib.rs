@@ -24,6 +24,7 @@ mod add_target;
 mod agent;
 mod backup;
 mod capture;
+mod catalogs;
 mod copies;
 mod directory;
 mod dispatch;

@@ -5,16 +5,15 @@ use crate::agent::{Agent, Mounts, Session, unexpected};
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use jaco_model::catalog::{Catalog, ExportForm, Extraction};
+use jaco_model::catalog::{Catalog, Catalogs, ExportForm, Extraction};
 use jaco_model::entity::GroupKey;
 use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::Items;
 use jaco_runtime::AgentSource;
 use jaco_targets::Patience;
-use jaco_wire::agent::{
-    Answer, ExtractTask, IdShifts, Outcome, Repository, Request, StoreRequest, Task,
-};
+use jaco_wire::agent::{Answer, ExtractTask, IdShifts, Request, Task};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::{SemaphorePermit, mpsc};
 
@@ -24,17 +23,26 @@ pub(crate) const READERS_MAX: usize = 6;
 const ADMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Volumes {
-    /// Returns the backups of a group.
-    pub async fn list_backups(self, target: String, group: GroupKey) -> Result<Catalog, Fault> {
+    /// Returns the backups of each group, or the reason why they were not read within `limit`.
+    pub async fn list_backups(
+        self,
+        target: String,
+        groups: BTreeSet<GroupKey>,
+        limit: Option<Duration>,
+    ) -> Result<Catalogs, Fault> {
         let worker = self.worker.clone();
-        worker.run(async move { self.read_catalog(&target, &group, Task::List).await }).await
+        let listed =
+            async move { Ok(self.read_catalogs(&target, groups, Task::List, limit).await) };
+        worker.run(listed).await
     }
 
-    /// Like [`Volumes::list_backups`], after reading all their data. Damage raises the alert.
+    /// Returns the backups of a group, after reading all their data. Damage raises the alert.
     pub async fn check_backups(self, target: String, group: GroupKey) -> Result<Catalog, Fault> {
         let worker = self.worker.clone();
         let checked = worker.run(async move {
-            let checked = self.read_catalog(&target, &group, Task::Check).await;
+            let groups = BTreeSet::from([group.clone()]);
+            let mut catalogs = self.read_catalogs(&target, groups, Task::Check, None).await;
+            let checked = catalogs.remove(&group).expect("each group has a result");
             let finding = match &checked {
                 Ok(catalog) => {
                     catalog.damage().map(|cause| Fault::new(ErrorCode::BackupInvalid, cause))
@@ -47,29 +55,6 @@ impl Volumes {
             checked
         });
         checked.await
-    }
-
-    async fn read_catalog(
-        &self,
-        target: &str,
-        group: &GroupKey,
-        task: fn(Repository) -> Task,
-    ) -> Result<Catalog, Fault> {
-        let _reader = self.admit_reader().await?;
-        let (store, repository) =
-            self.open_repository(target, &group.to_string(), false, &Patience::brief()).await?;
-        // A request looks into each repository that a group may have had, and few of them exist.
-        if !repository.must_exist {
-            let config = StoreRequest::Read { path: "config".to_owned(), range: None };
-            if let (Answer::Missing, _) = store.call(config, Bytes::new()).await? {
-                return Ok(Catalog::default());
-            }
-        }
-        let agent = Agent::start(self, Mounts::default(), task(repository)).await?;
-        match agent.read_promptly(&*store).await? {
-            Outcome::Listed(catalog) => Ok(catalog),
-            other => Err(unexpected(&other)),
-        }
     }
 
     /// Returns a backup as a tar, or only its dump. A failure after the first bytes ends the stream.
@@ -127,7 +112,7 @@ impl Volumes {
     }
 
     /// Waits until this node runs few enough agents for requests, each of which takes memory.
-    async fn admit_reader(&self) -> Result<SemaphorePermit<'_>, Fault> {
+    pub(crate) async fn admit_reader(&self) -> Result<SemaphorePermit<'_>, Fault> {
         match tokio::time::timeout(ADMIT_TIMEOUT, self.readers.acquire()).await {
             Ok(Ok(permit)) => Ok(permit),
             _ => Err(too_many_readers(&self.host())),

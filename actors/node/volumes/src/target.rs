@@ -4,7 +4,7 @@ use crate::directory::DirectoryStore;
 use crate::volumes::Volumes;
 use futures_util::future::BoxFuture;
 use jaco_model::entity::BackupTarget;
-use jaco_model::spec::OBJECT_MAX;
+use jaco_model::spec::{OBJECT_MAX, SecretText};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use jaco_targets::{
@@ -33,8 +33,40 @@ impl Targets for Volumes {
     }
 }
 
-impl Volumes {
+/// A target with a connection, which its repositories share. That of a directory costs an agent.
+pub(crate) struct OpenTarget {
+    record: BackupTarget,
+    root: Arc<dyn Store>,
+    password: SecretText,
+    is_owned: bool,
+}
+
+impl OpenTarget {
     /// Returns the files of the repository at `path`, and what its agent needs to open it.
+    pub(crate) fn repository(&self, path: &str) -> (Arc<dyn Store>, Repository) {
+        let must_exist = self.record.repositories.contains(path);
+        let password = self.password.clone();
+        (
+            below(self.root.clone(), path),
+            Repository { password, must_exist, is_owned: self.is_owned },
+        )
+    }
+}
+
+impl Volumes {
+    pub(crate) async fn reach_target(
+        &self,
+        name: &str,
+        to_write: bool,
+        patience: &Patience,
+    ) -> Result<OpenTarget, Fault> {
+        let record = self.state().find_target(name)?.clone();
+        let (root, Secrets { password, .. }) = self.open_root(&record, to_write, patience).await?;
+        let is_owned = to_write || owner_of(&*root).await? == owner(&self.state())?;
+        Ok(OpenTarget { record, root, password, is_owned })
+    }
+
+    /// Opens a target for the one [`OpenTarget::repository`] at `path`.
     pub(crate) async fn open_repository(
         &self,
         target: &str,
@@ -42,11 +74,7 @@ impl Volumes {
         to_write: bool,
         patience: &Patience,
     ) -> Result<(Arc<dyn Store>, Repository), Fault> {
-        let target = self.state().find_target(target)?.clone();
-        let (root, Secrets { password, .. }) = self.open_root(&target, to_write, patience).await?;
-        let must_exist = target.repositories.contains(path);
-        let is_owned = to_write || owner_of(&*root).await? == owner(&self.state())?;
-        Ok((below(root, path), Repository { password, must_exist, is_owned }))
+        Ok(self.reach_target(target, to_write, patience).await?.repository(path))
     }
 
     async fn open_root(

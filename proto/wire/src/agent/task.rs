@@ -1,4 +1,4 @@
-//! The tasks of an agent. Each agent performs one. Paths are those inside its container.
+//! The tasks of an agent. Paths are those inside its container.
 
 use super::{
     CloneTask, FeedTask, MaintainTask, ReceiveTask, SendTask, StandbyCopies, WalReceiverTask,
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// The work of one agent.
+/// The work of an agent. Only one that lists backups gets further tasks.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Task {
     BackUp(BackUpTask),

@@ -30,6 +30,18 @@ fn an_agent_ends_with_its_first_connection_even_while_it_waits_on_another() {
 }
 
 #[test]
+fn a_result_may_be_answered_with_a_further_task() {
+    let daemon = TestDaemon::new();
+    let measure = || Task::Measure(Vec::new());
+    let (agent, _listener, first) = start(&daemon, measure());
+    for answer in [Answer::Task(Box::new(measure())), Answer::Done] {
+        assert!(matches!(receive(&first), Some((Request::Finish(result), _)) if result.is_ok()));
+        send(&first, &Reply::Ok(answer), &[]);
+    }
+    agent.join().unwrap().unwrap();
+}
+
+#[test]
 fn a_directory_is_served_on_each_connection_also_after_a_fault() {
     let daemon = TestDaemon::new();
     let task = Task::Serve { directory: daemon.repository(), connections: 2 };

@@ -67,8 +67,6 @@ pub enum Need {
     ExposedPorts(Vec<ConfigQuery>),
     Layouts(Vec<LayoutQuery>),
     Backups(Vec<BackupQuery>),
-    /// Like `Backups`, but those after a failed one need no answer.
-    BackupsToRestore(Vec<BackupQuery>),
     Versions(Vec<VersionQuery>),
     Survey(Box<SurveyQuery>),
 }

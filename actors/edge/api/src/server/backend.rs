@@ -15,7 +15,7 @@ use jaco_images::{Lookup, ResolvedImage, WantedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogNodes, MeasureUsage, Usages};
 use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_model::access::Rights;
-use jaco_model::catalog::{Catalog, ExportForm};
+use jaco_model::catalog::{Catalog, Catalogs, ExportForm};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
@@ -188,11 +188,16 @@ pub trait Backend: Send + Sync + 'static {
 
     fn follow_polls(&self, leader: &NodeId) -> BoxFuture<Result<LastPolls, Fault>>;
 
-    /// Reads the backups of a data group from a target. A group that has no repository there has
-    /// none.
-    fn list_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>>;
+    /// Reads the backups of data groups from a target, for at most `limit`. A group that has no
+    /// repository there has none.
+    fn list_backups(
+        &self,
+        target: &str,
+        groups: BTreeSet<GroupKey>,
+        limit: Option<Duration>,
+    ) -> BoxFuture<Result<Catalogs, Fault>>;
 
-    /// Like `list_backups`, after reading all their data. Damage raises the group's alert.
+    /// Lists the backups of a group after reading all their data. Damage raises the group's alert.
     fn check_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>>;
 
     /// Reads the backup with this full id as a tar, or only its dump. A failure cuts the stream

@@ -79,15 +79,11 @@ fn listings<'a>(
 ) -> Result<Vec<&'a Listing>, Undecided> {
     let queries =
         Vec::from_iter(groups.iter().map(|group| query(group, target, ListPurpose::Restore)));
-    let mut listings = Vec::new();
-    for (index, query) in queries.iter().enumerate() {
-        match facts.backups.get(query) {
-            Some(Ok(listing)) => listings.push(listing),
-            Some(Err(fault)) => return Err(fault.clone().into()),
-            None => return Err(Need::BackupsToRestore(queries[index..].to_vec()).into()),
-        }
-    }
-    Ok(listings)
+    let answers = facts.backups.get_all(&queries, Need::Backups)?;
+    answers
+        .into_iter()
+        .map(|answer| answer.as_ref().map_err(|fault| fault.clone().into()))
+        .collect()
 }
 
 /// Returns the restore of the latest backup with files, if there is one. It avoids the nodes of the

@@ -8,11 +8,13 @@ use jaco_api_core::backups::{
     At, Listing, Listings, earlier_keys, find_target, replica_of, selection_of,
 };
 use jaco_endpoints::view::VolumeBackupView;
-use jaco_model::catalog::{Catalog, Selection};
+use jaco_model::catalog::{Catalog, Catalogs, Selection};
 use jaco_model::entity::{Backup, GroupKey};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_queries::repositories_of;
 use jaco_state::{DataGroup, State};
+use std::sync::Arc;
+use std::time::Duration;
 
 /// A target, and the repositories in it that may have the data of one group.
 #[derive(Debug)]
@@ -123,7 +125,7 @@ impl Source {
             let own = listing(cluster, self.target.clone(), self.key.clone(), catalog);
             return Ok(Listings { own, earlier: Vec::new() });
         }
-        self.read_all(cluster).await
+        self.listings(&Repositories::read(cluster, &self.target, [self], None).await)
     }
 
     /// Limits a source that is a whole project to some services. The earlier repositories of the
@@ -171,16 +173,20 @@ impl Source {
         state.data_groups.get(&self.key)?.last_backup.as_ref()
     }
 
-    /// Returns the list with the latest files, from a target that has been checked.
-    pub(crate) async fn read(self, cluster: &Cluster) -> Result<Listing, Fault> {
-        Ok(self.narrow(self.read_all(cluster).await?).choose_latest_files())
+    /// Returns the list with the latest files.
+    pub(crate) fn latest_files(&self, repositories: &Repositories<'_>) -> Result<Listing, Fault> {
+        Ok(self.narrow(self.listings(repositories)?).choose_latest_files())
     }
 
-    async fn read_all(&self, cluster: &Cluster) -> Result<Listings, Fault> {
-        let mut own = self.read_own(cluster).await?;
+    fn keys(&self) -> impl Iterator<Item = &GroupKey> {
+        std::iter::once(&self.key).chain(&self.other_keys).chain(&self.earlier_keys)
+    }
+
+    fn listings(&self, repositories: &Repositories<'_>) -> Result<Listings, Fault> {
+        let mut own = self.own_listing(repositories)?;
         let mut earlier = Vec::new();
         for key in &self.earlier_keys {
-            match self.read_one(cluster, key).await {
+            match repositories.listing(key) {
                 Ok(listing) if listing.is_empty() => {}
                 Ok(listing) => earlier.push(listing),
                 Err(fault) if own.is_empty() => return Err(fault),
@@ -196,22 +202,45 @@ impl Source {
         Ok(Listings { own, earlier })
     }
 
-    async fn read_own(&self, cluster: &Cluster) -> Result<Listing, Fault> {
+    fn own_listing(&self, repositories: &Repositories<'_>) -> Result<Listing, Fault> {
         for key in std::iter::once(&self.key).chain(&self.other_keys) {
-            let listing = self.read_one(cluster, key).await?;
+            let listing = repositories.listing(key)?;
             if !listing.is_empty() {
                 return Ok(listing);
             }
         }
-        Ok(empty_listing(cluster, self.target.clone(), self.key.clone()))
+        Ok(empty_listing(repositories.cluster, self.target.clone(), self.key.clone()))
+    }
+}
+
+/// The repositories of some sources in one target. They are read together, because each request to a
+/// target may cost a login or a container.
+pub(crate) struct Repositories<'a> {
+    cluster: &'a Cluster,
+    target: String,
+    /// The state before the reading. A later one could tell of a frequent backup that a list lacks.
+    state: Arc<State>,
+    catalogs: Result<Catalogs, Fault>,
+}
+
+impl<'a> Repositories<'a> {
+    /// Reads from a target that has been checked, for at most `limit`.
+    pub(crate) async fn read(
+        cluster: &'a Cluster,
+        target: &str,
+        sources: impl IntoIterator<Item = &Source>,
+        limit: Option<Duration>,
+    ) -> Repositories<'a> {
+        let state = cluster.states.unfiltered();
+        let keys = sources.into_iter().flat_map(Source::keys).cloned().collect();
+        let catalogs = cluster.backend.list_backups(target, keys, limit).await;
+        Repositories { cluster, target: target.to_owned(), state, catalogs }
     }
 
-    async fn read_one(&self, cluster: &Cluster, key: &GroupKey) -> Result<Listing, Fault> {
-        // A later state could tell of a frequent backup that this list lacks.
-        let state = cluster.states.unfiltered();
-        let catalog = cluster.backend.list_backups(&self.target, key).await?;
-        let now = cluster.backend.cluster_time();
-        Ok(Listing::new(&state, now, self.target.clone(), key.clone(), catalog))
+    fn listing(&self, key: &GroupKey) -> Result<Listing, Fault> {
+        let catalog = self.catalogs.as_ref().map_err(Fault::clone)?[key].clone()?;
+        let now = self.cluster.backend.cluster_time();
+        Ok(Listing::new(&self.state, now, self.target.clone(), key.clone(), catalog))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Gathers the facts of a decision. All the reads of an apply are here, and none of its rules.
 
 use crate::access::caller::Caller;
-use crate::data::volume_backups::source::Source;
+use crate::data::volume_backups::source::{Repositories, Source};
 use crate::deploy::files;
 use crate::server::backend::Membership;
 use crate::server::cluster_handle::Cluster;
@@ -256,14 +256,9 @@ impl<'a> Gatherer<'a> {
                     facts.layouts.insert(query, answer);
                 }
             }
-            Need::BackupsToRestore(queries) => {
-                let list = |query| self.list_backups(query);
-                ask_until_one_fails(queries, &mut facts.backups, list).await;
-            }
             Need::Backups(queries) => {
-                let listings = queries.iter().map(|query| self.list_backups(query.clone()));
-                let answers = join_all(listings).await;
-                for (query, answer) in queries.into_iter().zip(answers) {
+                let batches = by_target(queries).into_iter().map(|batch| self.list_backups(batch));
+                for (query, answer) in join_all(batches).await.into_iter().flatten() {
                     facts.backups.insert(query, answer);
                 }
             }
@@ -346,18 +341,30 @@ impl<'a> Gatherer<'a> {
         self.cluster.backend.postgres_version(query).await
     }
 
-    async fn list_backups(&self, query: BackupQuery) -> Result<Listing, Fault> {
-        let source = Source::of_services(&query.group, &query.services, &query.target);
-        let limit = match (query.purpose, self.goal) {
-            (ListPurpose::Restore, _) => return source.read(self.cluster).await,
-            (ListPurpose::Search, Goal::Act) => SEARCH_TIMEOUT,
-            (ListPurpose::Forecast, Goal::Act) => FORECAST_TIMEOUT,
-            (ListPurpose::Search | ListPurpose::Forecast, Goal::Preview) => PREVIEW_TIMEOUT,
+    /// Answers the queries of one need for one target.
+    async fn list_backups(
+        &self,
+        queries: Vec<BackupQuery>,
+    ) -> Vec<(BackupQuery, Result<Listing, Fault>)> {
+        let Some(BackupQuery { target, purpose, .. }) = queries.first() else { return Vec::new() };
+        let limit = match (purpose, self.goal) {
+            (ListPurpose::Restore, _) => None,
+            (ListPurpose::Search, Goal::Act) => Some(SEARCH_TIMEOUT),
+            (ListPurpose::Forecast, Goal::Act) => Some(FORECAST_TIMEOUT),
+            (ListPurpose::Search | ListPurpose::Forecast, Goal::Preview) => Some(PREVIEW_TIMEOUT),
         };
-        let listed = tokio::time::timeout(limit, source.read(self.cluster)).await;
-        listed
-            .map_err(|_| Fault::new(ErrorCode::TargetUnavailable, "it has not answered in time"))?
+        let source =
+            |query: &BackupQuery| Source::of_services(&query.group, &query.services, target);
+        let sources = Vec::from_iter(queries.iter().map(source));
+        let repositories = Repositories::read(self.cluster, target, &sources, limit).await;
+        let answers = sources.iter().map(|source| source.latest_files(&repositories));
+        queries.into_iter().zip(answers).collect()
     }
+}
+
+fn by_target(mut queries: Vec<BackupQuery>) -> Vec<Vec<BackupQuery>> {
+    queries.sort_by(|one, other| one.target.cmp(&other.target));
+    queries.chunk_by(|one, other| one.target == other.target).map(<[_]>::to_vec).collect()
 }
 
 fn wanted_image(query: ConfigQuery) -> WantedImage {

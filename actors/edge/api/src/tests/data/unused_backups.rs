@@ -5,6 +5,7 @@ use crate::tests::Server;
 use jaco_endpoints::view::*;
 use jaco_endpoints::{Apply, Plan};
 use jaco_model::{ErrorCode, Fault};
+use std::sync::atomic::Ordering;
 
 fn documents(compose: &str) -> DocumentsRequest {
     DocumentsRequest { name: "shop".into(), compose: compose.into(), ..Default::default() }
@@ -46,6 +47,22 @@ async fn a_first_apply_beside_backups_needs_a_choice() {
     afresh.documents.project.get_or_insert_default().volumes = Some(VolumeChoice::New);
     assert_eq!(warnings(&server, afresh).await.unwrap(), "");
     assert_eq!(warnings(&server, request(SHOP)).await.unwrap(), "");
+}
+
+#[actix_web::test]
+async fn the_target_is_asked_once_for_the_backups_of_all_services() {
+    let server = cluster().await;
+    stock(&server, "shop/db29");
+    let service = |n| {
+        let backup = "x-jaco: {backup: {to: offsite}}";
+        format!("  db{n}: {{image: db, volumes: ['data{n}:/data'], {backup}}}\n")
+    };
+    let services = String::from_iter((0..30).map(service));
+    let volumes = String::from_iter((0..30).map(|n| format!("  data{n}:\n")));
+    let compose = format!("services:\n{services}volumes:\n{volumes}");
+    let fault = warnings(&server, request(&compose)).await.unwrap_err();
+    assert!(fault.message.starts_with("shop/db29 would start empty"), "{fault}");
+    assert_eq!(server.daemon.n_listings.load(Ordering::Relaxed), 1);
 }
 
 #[actix_web::test]
