@@ -4,7 +4,7 @@ use crate::Globals;
 use crate::output::{eprint_line, notice};
 use jaco_endpoints::view::{NodeView, WorkKind, WorkOutcome, WorkView};
 use jaco_model::{ErrorCode, Fault};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Names the work that a request has met.
 pub fn announce(globals: &Globals, work: &[WorkView]) {
@@ -118,7 +118,24 @@ pub fn not_removed_yet(host: &str, last_seen: &NodeView) -> Fault {
     with_remaining(fault, last_seen)
 }
 
-/// Adds the work that is left on a node to the error of a deadline, with the reasons why replicas
+/// Fails if some of the work that is left on a node stays until a user acts. `change` is the drain
+/// or the removal.
+pub(crate) fn check_unblocked(node: &NodeView, change: &str) -> Result<(), Fault> {
+    let remedies =
+        BTreeSet::from_iter(node.remaining.iter().filter_map(|view| view.remedy.as_deref()));
+    if remedies.is_empty() {
+        return Ok(());
+    }
+    let message =
+        format!("{} cannot be emptied as things are; the {change} continues", node.hostname);
+    let fault = Fault::new(ErrorCode::Conflict, message)
+        .with_host(&node.hostname)
+        .with("hint", Vec::from_iter(remedies).join("; "))
+        .with("next", format!("run the command again to follow the {change}"));
+    Err(with_remaining(fault, node))
+}
+
+/// Adds the work that is left on a node to the error of a wait, with the reasons why replicas
 /// do not move and the commands that end other work.
 pub(crate) fn with_remaining(mut fault: Fault, node: &NodeView) -> Fault {
     if node.remaining.is_empty() {
@@ -149,6 +166,24 @@ pub(crate) fn obstacles(node: &NodeView) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn work_that_stays_until_a_user_acts_ends_the_wait_with_the_way_on() {
+        let mut node =
+            NodeView { hostname: "a".into(), remaining: vec![backup()], ..NodeView::default() };
+        check_unblocked(&node, "drain").unwrap();
+        let paused = WorkView {
+            kind: WorkKind::Replica,
+            name: "shop-web-0".into(),
+            obstacle: Some("its rollout is paused".into()),
+            remedy: Some("run `jaco rollback`".into()),
+            ..WorkView::default()
+        };
+        node.remaining.extend([paused.clone(), WorkView { name: "shop-web-1".into(), ..paused }]);
+        let fault = check_unblocked(&node, "drain").unwrap_err();
+        assert_eq!(fault.detail("hint"), Some("run `jaco rollback`"));
+        assert_eq!(fault.detail("cause"), Some("shop-web-0, shop-web-1: its rollout is paused"));
+    }
 
     fn backup() -> WorkView {
         WorkView {

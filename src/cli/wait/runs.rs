@@ -68,7 +68,8 @@ pub(crate) fn await_end(client: &Client, run: &mut RunView, limit: Millis) -> Re
 }
 
 /// Waits for the end of `run`, and returns the reason if it has not succeeded within `limit`. A
-/// limit of 0 waits forever. Ctrl-C ends the wait, but not the run.
+/// limit of 0 waits forever. Ctrl-C ends the wait, but not the run, and so does an obstacle that only
+/// a user can remove.
 pub(crate) fn await_success(
     globals: &Globals,
     client: &Client,
@@ -77,7 +78,8 @@ pub(crate) fn await_success(
 ) -> Result<Option<Fault>, Failure> {
     let way_on = format!("The run continues; follow it with: jaco wait job/{}", run.run);
     let wait = async {
-        wait::within(limit, watch(globals, client, run, |_| false)).await.unwrap_or(Ok(()))?;
+        let is_blocked = |run: &RunView| run.remedy.is_some();
+        wait::within(limit, watch(globals, client, run, is_blocked)).await.unwrap_or(Ok(()))?;
         if run.state == RunState::Succeeded {
             return Ok(None);
         }
@@ -94,6 +96,13 @@ pub(crate) fn await_success(
 pub(crate) fn fault(run: &RunView) -> Fault {
     let RunView { run: id, state, .. } = run;
     let reason = run.message.as_ref().map(|message| format!(": {message}")).unwrap_or_default();
+    if let Some(remedy) = &run.remedy {
+        let next =
+            format!("`jaco wait job/{id}` then follows it, and `jaco job cancel {id}` ends it");
+        return Fault::new(ErrorCode::Conflict, format!("run {id} cannot start{reason}"))
+            .with("hint", remedy)
+            .with("next", next);
+    }
     if !run.ended {
         let next =
             format!("`jaco wait job/{id}` waits longer, and `jaco job cancel {id}` stops it");

@@ -28,6 +28,9 @@ pub struct WorkView {
     /// For a replica that is left on a node which is drained or removed, why it does not move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,
+    /// If only a user can remove the `obstacle`, what they must do. A wait for the node is in vain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
 }
 
 open_enum! {

@@ -66,7 +66,9 @@ impl Report {
         let Observation::Operation(operation) = observation else {
             return Report { status: OUTAGE_LINE.to_owned(), ..Report::default() };
         };
-        let of_move = operation.moving.as_ref().and_then(|moving| moving.progress);
+        // The passes of a move that waits only keep its copy fresh, and are no progress.
+        let advancing = operation.moving.as_ref().filter(|moving| moving.waiting_for.is_none());
+        let of_move = advancing.and_then(|moving| moving.progress);
         let of_upgrade = operation.upgrade.as_ref().and_then(|upgrade| upgrade.progress);
         let ways_on = ways_without_new_node(operation).unwrap_or_default();
         Report {

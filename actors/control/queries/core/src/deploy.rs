@@ -1,5 +1,6 @@
 //! The queries about deployments, their replicas and their resources.
 
+pub(crate) mod blockers;
 pub(crate) mod content;
 pub(crate) mod given_up;
 pub(crate) mod same_program;

@@ -18,7 +18,7 @@ mod traffic;
 
 pub use access::readable::{check_run_output, own_content};
 pub use cluster::broken_paths::{avoided_nodes, broken_paths, ends_to_avoid, has_better_leader};
-pub use cluster::drain::{obstacle_to_move, work_on};
+pub use cluster::drain::{drain_blocker, obstacle_to_move, work_on};
 pub use cluster::fitness::{forwarding_targets, is_container_address, is_delayed_by_node};
 pub use cluster::log_driver::{prefers_host_log_driver, uses_host_log_driver};
 pub use cluster::quorum::{quorum_lost, reaches_majority};
@@ -47,6 +47,7 @@ pub use data::takeover::{
 pub use data::unprotected::{GapCause, Protection, Unprotected, unprotected_data};
 pub use data::volatile::{Volatile, volatile_data};
 pub use data::writers::{SHARE_LABEL, Writer};
+pub use deploy::blockers::{check_move_unblocked, placement_blocker, run_blocker};
 pub use deploy::content::{content_of_every_node, earlier_versions, live_content};
 pub use deploy::given_up::{given_up_instances, was_given_up};
 pub use deploy::same_program::is_update_of_same_program;

@@ -4,6 +4,7 @@ use jaco_endpoints::view::PlanView;
 use jaco_model::entity::{MoveOptions, Replica};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{NodeName, level};
+use jaco_queries::check_move_unblocked;
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 
@@ -34,9 +35,8 @@ fn hint(
     let host = &node.name;
     if absent.contains(host) {
         let command = state.move_command(&group.key);
-        return Some(format!(
-            "`{command} --to NODE` moves it with its data, as long as {host} is up"
-        ));
+        let hint = format!("`{command} --to NODE` moves it with its data, as long as {host} is up");
+        return Some(after_blocker(state, &[&group], hint));
     }
     if spec.services.get(&replica.service)?.placement.admits(node) {
         return None;
@@ -47,4 +47,12 @@ fn hint(
 pub(crate) fn way_to_other_node(state: &State, group: &DataGroup) -> String {
     let command = state.move_command(&group.key);
     format!("an apply moves no data: allow both nodes, apply, and run `{command} --to NODE`")
+}
+
+/// Begins the `advice` to move some groups with the step without which one of the moves is refused.
+pub(crate) fn after_blocker(state: &State, groups: &[&DataGroup], advice: String) -> String {
+    let mut blockers = groups.iter().filter_map(|group| check_move_unblocked(state, group).err());
+    let Some(blocker) = blockers.next() else { return advice };
+    let way_on = blocker.detail("hint").unwrap_or_default();
+    format!("{}, so first, without this change, {way_on}; then {advice}", blocker.message)
 }

@@ -13,7 +13,7 @@ use jaco_model::command::{Command, NodeAction, RestartTarget};
 use jaco_model::entity::{DataOperation, DataPhase, Node, Slot};
 use jaco_model::work::{Disruption, OpenSession, Outcome, Report, WorkKind};
 use jaco_model::{DeploymentName, NodeId, ServiceName};
-use jaco_queries::{entry_wait, obstacle_to_entry_move, obstacle_to_move, work_on};
+use jaco_queries::{drain_blocker, entry_wait, obstacle_to_entry_move, obstacle_to_move, work_on};
 use jaco_reports::describe_work;
 use jaco_scheduler::Cancellation;
 use jaco_state::{DataGroup, State, Work, WorkEntity, disruption_of, host_of};
@@ -228,6 +228,7 @@ pub fn remaining_on(state: &State, node: &Node) -> Vec<WorkView> {
     let left = work_on(state, &node.id);
     left.map(|work| WorkView {
         obstacle: obstacle_to_move(state, &work),
+        remedy: drain_blocker(state, &work),
         ..view(state, &work, outcome_on_node(state, &work, disruption))
     })
     .chain(remaining_entry(state, node, disruption))
@@ -237,15 +238,23 @@ pub fn remaining_on(state: &State, node: &Node) -> Vec<WorkView> {
 fn remaining_entry(state: &State, node: &Node, disruption: Disruption) -> Option<WorkView> {
     let wait = entry_wait(state, node)?;
     let kind = WorkKind::Entry;
+    let obstacle = obstacle_to_entry_move(state, wait);
     Some(WorkView {
         kind: kind.into(),
         name: kind.title().to_owned(),
         description: wait.to_string(),
         host: Some(node.name.to_string()),
         outcome: kind.outcome(disruption).into(),
-        obstacle: obstacle_to_entry_move(state, wait),
+        remedy: obstacle.as_ref().and_then(|_| entry_remedy(state)),
+        obstacle,
         ..WorkView::default()
     })
+}
+
+/// A node that is down may come back and take the entry, but a drained one never does.
+fn entry_remedy(state: &State) -> Option<String> {
+    let are_all_drained = state.nodes.values().all(|node| disruption_of(node).is_some());
+    are_all_drained.then(|| "uncordon or add a node that can hold the entry".to_owned())
 }
 
 /// Returns the outcome of the table. A node that is down is removed without a wait, and cannot be
@@ -272,6 +281,7 @@ fn view(state: &State, work: &Work<'_>, outcome: Outcome) -> WorkView {
         lost: has_lost_engine || work.node.is_some_and(|node| !state.is_alive(node)),
         cancel: if outcome.interrupts() { None } else { cancel_command(state, work) },
         obstacle: None,
+        remedy: None,
     }
 }
 

@@ -149,6 +149,8 @@ pub(crate) fn view(state: &State, run: &Run, next_at: Option<String>) -> RunView
         attempts: run.attempts,
         code: fault.as_ref().map(|fault| fault.code.to_string()),
         message: fault.map(|fault| fault.message),
+        remedy: jaco_queries::run_blocker(state, run)
+            .and_then(|mut blocker| blocker.details.remove("hint")),
         warnings: Vec::new(),
     }
 }

@@ -192,6 +192,7 @@ impl Wait<'_> {
                         return Err(ended_early(&node).into());
                     }
                     remaining.show(self.globals, &node);
+                    work::check_unblocked(&node, "drain")?;
                     if is_late {
                         return Ok(node);
                     }

@@ -140,6 +140,7 @@ pub(crate) fn await_removal(
             Err(failure) => return Err(failure),
         }
         remaining.show(globals, &last_seen);
+        work::check_unblocked(&last_seen, "removal")?;
         Ok(None)
     })?;
     removed.ok_or_else(|| work::not_removed_yet(host, &last_seen).into())

@@ -1,10 +1,12 @@
 //! The work on a node, and what keeps it from moving.
 
+use crate::deploy::blockers::{placement_blocker, rollout_blocker};
 use jaco_model::NodeId;
-use jaco_model::entity::{Desired, RolloutState, Slot};
+use jaco_model::entity::{Desired, Drain, Instance, RolloutState, Slot};
 use jaco_model::work::WorkKind;
 use jaco_state::{
-    InjectedBug, State, Work, containerless_work, is_injected, operation_work, with_node_reasons,
+    InjectedBug, State, Work, containerless_work, is_injected, operation_work, shown_state,
+    with_node_reasons,
 };
 
 /// Returns the work on a node.
@@ -17,15 +19,36 @@ pub fn work_on<'a>(state: &'a State, node: &'a NodeId) -> impl Iterator<Item = W
     all.filter(|work| work.run().is_none() || !is_injected(InjectedBug::DrainedBesideRuns))
 }
 
-/// Returns the reason why a replica does not leave its node, which is drained or removed.
-pub fn obstacle_to_move(state: &State, work: &Work<'_>) -> Option<String> {
+/// Returns the instance of a replica that has yet to move to another node.
+fn moving_instance<'a>(work: &Work<'a>) -> Option<&'a Instance> {
     let instance = work.instance()?;
     let is_replica = matches!(work.kind, WorkKind::Replica | WorkKind::Singleton);
     // A global replica does not move, but stops last.
     let moves = is_replica && matches!(instance.slot, Slot::Index(_));
-    if !moves || instance.desired == Desired::Stop {
+    (moves && instance.desired != Desired::Stop).then_some(instance)
+}
+
+/// Returns what a user must do if a replica stays on its node until then, which is drained or removed.
+pub fn drain_blocker(state: &State, work: &Work<'_>) -> Option<String> {
+    let instance = moving_instance(work)?;
+    let node = state.nodes.get(&instance.node)?;
+    // A replica that does not serve is stopped without a successor, as any is in a forced drain.
+    let is_serving = shown_state(state, instance).is_ready();
+    if !is_serving || node.drain == Some(Drain::Stop) {
         return None;
     }
+    if let Some(blocker) = rollout_blocker(state, instance) {
+        return blocker.detail("hint").map(str::to_owned);
+    }
+    let waiting = state.replicas.get(&instance.id.replica)?.waiting.as_ref()?;
+    placement_blocker(state, &instance.deployment, waiting)?;
+    let service = format!("{}/{}", instance.deployment, instance.service);
+    Some(format!("uncordon or add a node on which {service} may run, or run `jaco stop {service}`"))
+}
+
+/// Returns the reason why a replica does not leave its node, which is drained or removed.
+pub fn obstacle_to_move(state: &State, work: &Work<'_>) -> Option<String> {
+    let instance = moving_instance(work)?;
     if let Some(reason) = &state.replicas.get(&instance.id.replica)?.waiting {
         return Some(with_node_reasons(reason).message);
     }

@@ -6,6 +6,7 @@ use crate::data::restored_start::{failing_replica, is_paused_by_replaced, rollba
 use jaco_model::entity::{InstanceState, Rollout, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
+use jaco_queries::placement_blocker;
 use jaco_state::{
     Assessment, InjectedBug, State, Verdict, assess, count, host_of, is_injected, stopped_fault,
 };
@@ -113,6 +114,8 @@ impl Goal<'_> {
             failure = failure.or_else(|| described(state, failed?, "has failed"));
             failure = failure
                 .or_else(|| replicas.iter().find_map(|assessed| blocked_by_stop(state, assessed)));
+            failure = failure
+                .or_else(|| replicas.iter().find_map(|assessed| unplaceable(state, assessed)));
         }
         if is_rolling {
             return None;
@@ -242,6 +245,12 @@ impl Goal<'_> {
 fn blocked_by_stop(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
     assessed.obstacle()?.stopped_service()?;
     Some(Fault { code: ErrorCode::Stopped, ..described(state, assessed, "is stuck")? })
+}
+
+/// Returns the error for a replica that gets no node until a user resumes the cluster or opens one.
+fn unplaceable(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
+    let blocker = placement_blocker(state, &assessed.replica.deployment, assessed.obstacle()?)?;
+    Some(described(state, assessed, "is stuck")?.with("hint", blocker.detail("hint")?))
 }
 
 /// Returns the error of a replica whose first restore has failed.

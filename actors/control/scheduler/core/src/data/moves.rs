@@ -13,9 +13,10 @@ use crate::pass::snapshot::Snapshot;
 use jaco_model::command::{DataStep, Step};
 use jaco_model::entity::{DataOperation, DataPhase, MoveWork};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, WallMs};
+use jaco_queries::check_move_unblocked;
 use jaco_state::{MoveWait, RestoreLock, State, host_of};
 
-/// The time for which a move whose copies are close waits for other work.
+/// The time for which a move whose copies are close waits for other work that can end by itself.
 const WAIT_LIMIT: Millis = Millis::secs(600);
 
 /// Takes the next step for each move of a deployment whose services still run.
@@ -50,6 +51,11 @@ fn step_before_stop(
         return None;
     }
     let fail = |fault| Some(DataStep::Fail { operation: operation.id, fault });
+    if let Some(group) = state.group(&operation.group)
+        && let Err(blocker) = check_move_unblocked(state, &group)
+    {
+        return fail(blocker);
+    }
     let silent = nodes.into_iter().find(|node| snapshot.silent.contains(node));
     if silent.is_some() {
         revisit.after(SILENCE_CHECK_INTERVAL);

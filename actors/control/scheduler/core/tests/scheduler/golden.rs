@@ -13,7 +13,9 @@ use jaco_model::entity::{Drain, InstanceState, Ipam, Leaving, ObjectKey};
 use jaco_model::load::{Footprint, NodeLoad};
 use jaco_model::spec::{DeploymentSpec, ObjectKind};
 use jaco_model::{InstanceId, NodeName, ReplicaId, Revision, ServiceName};
-use jaco_queries::{has_only_global_replicas, obstacle_to_move, work_on};
+use jaco_queries::{
+    drain_blocker, has_only_global_replicas, obstacle_to_move, run_blocker, work_on,
+};
 use jaco_reports::{Goal, rollback_warnings, unawaited_notices};
 use jaco_scheduler::{Dirty, Input, Preview};
 use jaco_views::{ChangeView, WaitFor};
@@ -137,6 +139,7 @@ impl Script {
             "plan" => self.plan(&words),
             "show" => self.show(),
             "obstacles" => self.obstacles(rest),
+            "blockers" => self.blockers(rest),
             "status" => self.status(rest),
             "events" => self.events(rest.parse().unwrap()),
             _ => self.run_jobs(word, rest),
@@ -226,6 +229,17 @@ impl Script {
             }
         }
         text
+    }
+
+    /// Lists the hints for the runs that cannot start, and for the work that stays on a node.
+    fn blockers(&self, host: &str) -> String {
+        let state = &self.world.state;
+        let node = self.world.node_id(host);
+        let of_runs = state.runs.values().filter_map(|run| run_blocker(state, run));
+        let mut hints =
+            Vec::from_iter(of_runs.filter_map(|mut fault| fault.details.remove("hint")));
+        hints.extend(work_on(state, &node).filter_map(|work| drain_blocker(state, &work)));
+        format!("blockers: {hints:?}\n")
     }
 
     fn send(&mut self, make: impl FnOnce(&Script) -> Command) -> String {

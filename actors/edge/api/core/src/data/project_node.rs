@@ -5,6 +5,7 @@
 //! Tested by `tests/previews/project_data.rs`.
 
 use crate::backups::is_scratch_space;
+use crate::move_hints::after_blocker;
 use crate::moves::is_taken_along;
 use jaco_model::data::declared_parts;
 use jaco_model::entity::{MoveOptions, Node, NodeStatus, Part};
@@ -187,7 +188,7 @@ impl<'a> Project<'a> {
             Vec::from_iter(commands).join(" && ")
         };
         if moving.iter().all(|group| self.may_move_now(group, target)) {
-            return format!("run `{command}`, and apply again");
+            return after_blocker(self.state, &moving, format!("run `{command}`, and apply again"));
         }
         format!("first apply a placement that also allows {host}, and then run `{command}`")
     }

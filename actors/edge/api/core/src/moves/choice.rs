@@ -7,6 +7,7 @@ use jaco_endpoints::view::MovedPartView;
 use jaco_model::command::NewMove;
 use jaco_model::entity::{MoveOptions, Node};
 use jaco_model::{ByteSize, ErrorCode, Fault, NodeId};
+use jaco_queries::check_move_unblocked;
 use jaco_scheduler::check_move;
 use jaco_state::{DataGroup, State};
 use std::cmp::Reverse;
@@ -52,6 +53,7 @@ impl<'a> Request<'a> {
     /// Returns the node that has a group's data, and those that could take it if they have room.
     pub fn candidates(&self, group: &DataGroup) -> Result<(NodeId, Vec<NodeId>), Fault> {
         let source = self.state.check_movable(group, self.options)?;
+        check_move_unblocked(self.state, group)?;
         let mut fitting = Vec::new();
         let mut refusals = Vec::new();
         for node in self.considered_nodes(source) {

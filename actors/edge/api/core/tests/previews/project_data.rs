@@ -3,7 +3,9 @@
 use crate::actions;
 use crate::world::{World, shop};
 use jaco_api_core::{Options, Scenario, describe_changes, plan};
-use jaco_model::entity::NodeStatus;
+use jaco_fixtures as fixtures;
+use jaco_model::command::{Command, Step};
+use jaco_model::entity::{NodeStatus, Rollout, RolloutState};
 
 const BOTH: &str = "standby: manual, backup: {to: offsite}";
 
@@ -91,6 +93,22 @@ fn data_on_two_nodes_is_refused_with_the_command_that_gathers_it() {
     assert_refused(&world, &site("", &on("b")), "| run `jaco move shop/ --to b`");
     world.set_status("b", NodeStatus::Down);
     assert_refused(&world, &site("", ""), "b cannot send its data");
+}
+
+#[test]
+fn the_advice_begins_with_a_paused_rollout_that_the_move_would_wait_for() {
+    let mut world = with_web_on("b");
+    let changed = site("", "").replace("web: {", "web: {command: [fail], ");
+    let decision = world.decide(&world.compile(&changed), Options::default());
+    world.send(Command::Apply(Box::new(decision.command))).unwrap();
+    let to = world.state.deployments[&shop()].revision;
+    let state = RolloutState::Paused;
+    let rollout = Rollout { service: "web".into(), to, state, ..fixtures::rollout() };
+    world.send(fixtures::schedule(vec![Step::SetRollout { rollout }])).unwrap();
+    let expected = "| shop/web cannot move while the rollout of shop/web is paused, so first, \
+                    without this change, correct the cause and apply again, or run `jaco \
+                    rollback`; then run `jaco move shop/ --to a`, and apply again";
+    assert_refused(&world, &changed, expected);
 }
 
 #[test]

@@ -8,9 +8,11 @@ use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, DataReport, DataStep, MoveReport, Step, VolumeReport};
-use jaco_model::entity::{ClusterMeta, InstanceState, MoveEstimate, Node, NodeStatus, Volatility};
+use jaco_model::entity::{
+    ClusterMeta, InstanceState, MoveEstimate, Node, NodeStatus, Rollout, RolloutState, Volatility,
+};
 use jaco_model::work::{OpenSession, SessionKind};
-use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_model::{ErrorCode, Fault, Millis, Revision};
 use std::sync::Arc;
 
 pub(crate) const GB: u64 = 1_000_000_000;
@@ -431,4 +433,21 @@ async fn a_move_warns_of_a_sqlite_journal_but_not_of_what_a_stop_writes_out() {
     let warnings = server.call(plan(of_db(None))).await.expect("a plan").warnings;
     let messages = Vec::from_iter(warnings.iter().map(|warning| warning.message.as_str()));
     assert_eq!(messages, ["a copy of the data may lack the journal of /app.db in db"]);
+}
+
+#[actix_web::test]
+async fn a_move_that_would_wait_for_a_paused_rollout_is_refused_with_the_way_on() {
+    let server = shop().await;
+    runs::apply(&server, &SHOP.replace("image: db,", "image: db, command: [fail],")).await;
+    server.call(plan(of_db(None))).await.expect("a rollout that goes on is awaited");
+
+    let state = RolloutState::Paused;
+    let rollout = Rollout { service: "db".into(), to: Revision(2), state, ..fixtures::rollout() };
+    decide(&server, vec![Step::SetRollout { rollout }]);
+    let fault = refusal(&server, of_db(None)).await;
+    assert_eq!(
+        fault.to_string(),
+        "conflict: shop/db cannot move while the rollout of shop/db is paused"
+    );
+    assert!(fault.detail("hint").unwrap().contains("`jaco rollback`"), "{fault:?}");
 }

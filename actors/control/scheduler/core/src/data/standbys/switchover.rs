@@ -32,6 +32,7 @@ pub(super) fn step_to_start(
         revisit.after(SILENCE_CHECK_INTERVAL);
         return None;
     }
+    jaco_queries::check_move_unblocked(state, group).ok()?;
     move_room::check_move(state, group, state.nodes.get(&new.node)?, &[]).ok()?;
     Some(StandbyStep::SwitchOver)
 }

@@ -97,17 +97,23 @@ impl State {
         node.is_some_and(|node| node.status == NodeStatus::Ready && !node.lacks_engine())
     }
 
-    /// Returns a service whose update has not ended. A move would start its current revision, on
-    /// either node, and no rollout would watch that start.
-    fn awaited_rollout(&self, group: &DataGroup) -> Option<ServiceName> {
-        let is_outdated = |instance: &&Instance| {
+    /// Returns the instances of a group that a rollout has yet to replace.
+    pub fn outdated_group_instances(&self, group: &DataGroup) -> Vec<&Instance> {
+        let mut instances = self.group_instances(group);
+        instances.retain(|instance| {
             let wanted = target_hash(self, &instance.deployment, &instance.service);
             instance.desired == Desired::Run
                 && instance.run.is_none()
                 && !self.is_finished(instance)
                 && wanted != Some(instance.spec_hash.as_str())
-        };
-        if let Some(outdated) = self.group_instances(group).into_iter().find(is_outdated) {
+        });
+        instances
+    }
+
+    /// Returns a service whose update has not ended. A move would start its current revision, on
+    /// either node, and no rollout would watch that start.
+    fn awaited_rollout(&self, group: &DataGroup) -> Option<ServiceName> {
+        if let Some(outdated) = self.outdated_group_instances(group).first() {
             return Some(outdated.service.clone());
         }
         // Nothing starts on such a node, so its rollouts never end.
