@@ -4,6 +4,7 @@
 mod database;
 mod drain;
 mod notes;
+mod paused_rollout;
 mod project_path;
 mod whole_project;
 
