@@ -94,7 +94,9 @@ export function judge({ problems, warnings, deployments, nodes, entry }) {
   if (warnings.length > 0 || followCluster().fault) return ["warn", "The current state is unknown"];
   const tones = [...deployments.map((it) => it.status), ...nodes].map((it) => toneOf(it.status));
   if (tones.includes("warn") || tones.includes("bad")) return ["warn", "Not everything is ready"];
-  const replicas = deployments.flatMap(({ services = [] }) => services.flatMap((it) => it.replicas));
+  const replicas = deployments.flatMap(({ services = [] }) =>
+    services.flatMap((it) => it.replicas),
+  );
   const crashed = replicas.find((it) => it.crashes);
   if (crashed) return ["warn", `${crashed.id} has crashed recently`];
   const conditions = nodes.flatMap((node) => node.conditions ?? []);

@@ -54,7 +54,12 @@ export function routesView(overview) {
   const list = loaded(routes, (all) => {
     if (all.length === 0) return empty("No routes", "Add `routes` to a deployment's `jaco.yaml`.");
     if (rows.length === 0) return empty("No route matches");
-    return routeTable(rows, certificates.data ?? [], recent.fault ? undefined : recent.data, overview);
+    return routeTable(
+      rows,
+      certificates.data ?? [],
+      recent.fault ? undefined : recent.data,
+      overview,
+    );
   });
   return [
     heading("Routes and certificates", { actions: search("Filter") }),
