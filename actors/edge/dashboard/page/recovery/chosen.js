@@ -97,7 +97,7 @@ function explanation({ at, backup, commits_until, warnings = [] }, subject) {
   const lackedMs = at - Date.parse(backup);
   const lack =
     lackedMs > 0 &&
-    `That is ${duration(lackedMs, Math.ceil)} earlier, and it lacks any write of that time.`;
+    `That is ${duration(lackedMs, Math.ceil)} earlier. It lacks the writes in between, if any.`;
   return verdict(tone, ["You get the backup of ", exactly(backup), "."], lack, ...doubts, single);
 }
 

@@ -66,7 +66,7 @@ fn the_commands_of_the_page_bring_deleted_rows_back() -> Result<()> {
         let project = commands_for("@project", "You get the backup of")?;
         let web = commands_for("web", "You get the backup of")?;
         let db = commands_for("db", "PostgreSQL gets each commit before")?;
-        let ([restore_all], [look, download, _], [query, _, restore]) =
+        let ([restore_all], [look, download, ..], [query, _, restore]) =
             (&project[..], &web[..], &db[..])
         else {
             bail!("other commands than expected: {project:?}, {web:?}, {db:?}");
