@@ -174,7 +174,7 @@ async fn the_recovery_point_of_a_time_is_that_of_a_restore() {
     }
     assert_eq!(
         outcomes.join(" "),
-        "refused gap backup gap backup replay backup backup gap refused"
+        "refused gap backup gap replay replay backup backup gap refused"
     );
 }
 
