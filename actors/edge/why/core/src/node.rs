@@ -90,13 +90,6 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     // Raft stops when it cannot write, and would hide that cause with its remedy.
     let has_bad_disk = node.has_defect(Defect::DiskFailing);
     cx.children_links(&mut chain, |child| !(has_bad_disk && child == "raft"));
-    if node.has_condition(WITNESS_MISSING) {
-        let detail = "if the two nodes lose contact, this one cannot tell which of them is cut off; \
-                      add a third node, or set `witness: [HOST:PORT]` in jacod.yaml";
-        chain.add("witness", "state", Ok(detail.to_owned()));
-        chain.warn_if(true);
-        return chain.end(format!("{host} works, but reaches no witness"));
-    }
     chain.end(format!("{host} is healthy"))
 }
 
