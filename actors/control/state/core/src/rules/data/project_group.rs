@@ -268,8 +268,10 @@ impl State {
     ) -> BTreeMap<NodeId, BTreeSet<ServiceName>> {
         let mut nodes: BTreeMap<NodeId, BTreeSet<ServiceName>> = BTreeMap::new();
         let members = self.project_members_of(spec);
-        let current = self.live_spec(&spec.name).filter(|_| !members.is_empty());
-        let known = current.map(MountedData::of).unwrap_or_default();
+        if members.is_empty() {
+            return nodes;
+        }
+        let known = self.live_spec(&spec.name).map(MountedData::of).unwrap_or_default();
         for service in members {
             for slot in self.slots_of(spec, service) {
                 for node in self.nodes_of_slot(spec, service, &slot, &known) {
