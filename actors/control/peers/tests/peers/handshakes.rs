@@ -31,7 +31,7 @@ fn client_with(provider: CryptoProvider, files: &Files) -> Arc<ClientConfig> {
     Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
-/// Like curl, browsers and release 0.9.0, it offers P-384 and sends a key share for X25519.
+/// Like the command line and the peers of release 0.9.0, it offers P-384 and sends a key share for X25519.
 fn usual_client(files: &Files) -> Arc<ClientConfig> {
     client_with(jaco_kit::crypto_provider(), files)
 }

@@ -216,6 +216,9 @@ fn check_namespaces(
     group: &DataGroup,
     service: &ServiceSpec,
 ) -> Result<(), String> {
+    if service.namespace_owners().is_empty() && !spec.services.is_namespace_owner(&service.name) {
+        return Ok(());
+    }
     let joins = |guest: &ServiceSpec, owner: &ServiceSpec| {
         guest.namespace_owners().into_iter().any(|name| *name == owner.name)
     };
