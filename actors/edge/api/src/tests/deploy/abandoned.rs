@@ -34,7 +34,8 @@ async fn send(daemon: &TestDaemon, call: impl Endpoint) -> UnixStream {
     let request = call.encode();
     let method = request.route.method.as_str();
     let length = request.body.len();
-    let head = format!("{method} {} HTTP/1.1\r\nContent-Length: {length}\r\n\r\n", request.uri());
+    let uri = request.uri();
+    let head = format!("{method} {uri} HTTP/1.1\r\nHost: jaco\r\nContent-Length: {length}\r\n\r\n");
     let mut client = UnixStream::connect(daemon.directory.path().join("api")).await.unwrap();
     client.write_all(&[head.as_bytes(), &request.body].concat()).await.unwrap();
     client
