@@ -54,10 +54,13 @@ async fn a_server_with_p384_asks_for_another_key_share() {
 
 #[tokio::test]
 async fn our_servers_and_peers_need_no_second_key_share() {
-    let files = Ca::new().issue(1);
+    let ca = Ca::new();
+    let files = ca.issue(1);
+    let other = ca.issue(2);
     let identity = files.identity();
-    let roster = Roster::new(vec![Node::start(1, files.clone()).entry()]);
-    let peer = peer_client_config(&identity, &roster, &node_id(1)).unwrap();
+    let nodes = [Node::start(1, files.clone()), Node::start(2, other.clone())];
+    let roster = Roster::new(nodes.iter().map(Node::entry).collect());
+    let peer = peer_client_config(&other.identity(), &roster, &node_id(1)).unwrap();
     let peer_port = peer_server_config(&identity, &roster).unwrap();
     for (name, client, server) in [
         ("the API", usual_client(&files), api_server_config(&identity).unwrap()),
