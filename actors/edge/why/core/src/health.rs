@@ -80,10 +80,11 @@ pub(crate) fn add_service_problems(
     }
     let problems = service_problems(cx.state, name, cx.observed.now);
     for problem in problems.iter().filter(|problem| service_of(problem) == service.as_str()) {
-        if problem.kind == ProblemKind::ServiceDown {
-            add_failure(chain, problem);
-        } else {
-            add_warning(chain, "service", problem);
+        match problem.kind {
+            ProblemKind::ServiceDown => add_failure(chain, problem),
+            // The chain has its own link for that, since the fault may be an auth service's.
+            ProblemKind::RouteFailing => {}
+            _ => add_warning(chain, "service", problem),
         }
     }
 }

@@ -108,8 +108,9 @@ fn an_hour_without_the_target_alarms_after_fifteen_minutes_and_keeps_the_coverag
 }
 
 #[test]
-fn a_failed_prune_is_repeated_each_hour_but_known_damage_causes_none() {
-    for (code, n_prunes) in [(ErrorCode::TargetUnavailable, 6), (ErrorCode::BackupInvalid, 1)] {
+fn a_failed_prune_is_repeated_each_five_minutes_but_known_damage_causes_none() {
+    for (code, n_prunes) in [(ErrorCode::TargetUnavailable, 6 * 12), (ErrorCode::BackupInvalid, 1)]
+    {
         let records = play(30 * HOUR, |now, maintenance| {
             let fault = (maintenance != MaintenanceLevel::None).then(|| Fault::new(code, "no"));
             FrequentAttempt { fault, ..success(now) }
