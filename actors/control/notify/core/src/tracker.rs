@@ -40,7 +40,7 @@ struct Timer {
 struct Course {
     /// The first cause that was seen in this term.
     cause: Option<Cause>,
-    /// The last time at which the problem went, and the sentence about that.
+    /// The last time at which the problem went or its service served, and the sentence about that.
     interruption: Option<(WallMs, String)>,
     /// The stored causes. For an incident without any, the first that were seen in this term.
     announced: Option<Vec<IncidentCause>>,
@@ -109,11 +109,14 @@ impl Tracker {
                 changes.push(IncidentChange::End { id: incident.id.clone(), at, summary });
                 changes.push(opening(now, state, problem.clone(), at));
             } else if let Some(problem) = problem
-                && let Some(end) = self.end_before_new_cause(state, incident, &problem)
+                && let Some((at, summary)) =
+                    self.end_before_new_cause(now, state, incident, &problem)
                 && self.is_due(timer.since.plus(delays.begin / speed))
             {
-                let since = wall_time(now, timer.since);
-                changes.extend([end, opening(now, state, problem, since)]);
+                // The problem of a crash loop is present throughout, so its timer is the older one.
+                let since = wall_time(now, timer.since).max(at);
+                changes.push(IncidentChange::End { id: incident.id.clone(), at, summary });
+                changes.push(opening(now, state, problem, since));
             }
             self.timers.insert(key, timer);
         }
@@ -192,21 +195,27 @@ impl Tracker {
         Some(format!("{} {news}", incident.problem.subject))
     }
 
-    /// Returns the end of an incident whose problem went, and is back with another cause. The hold
-    /// of that end would otherwise hide the new cause for as long as the service flaps.
+    /// Returns the time and the sentence that end an incident whose service has served, and is down
+    /// again with another cause. The incident would otherwise hide that for as long as it flaps.
     fn end_before_new_cause(
         &mut self,
+        now: Now,
         state: &State,
         incident: &Incident,
         problem: &Problem,
-    ) -> Option<IncidentChange> {
-        let cause = jaco_why::cause_of(state, problem)?;
+    ) -> Option<(WallMs, String)> {
         let course = self.courses.entry(incident.id.clone()).or_default();
+        if jaco_why::serves_meanwhile(state, problem) {
+            let news =
+                format!("{} fails for another reason; a new alert names it", problem.subject);
+            course.interruption = Some((WallMs(now.wall.0), news));
+            return None;
+        }
+        let cause = jaco_why::cause_of(state, problem)?;
         if *course.cause.get_or_insert(cause) == cause {
             return None;
         }
-        let (at, summary) = course.interruption.clone()?;
-        Some(IncidentChange::End { id: incident.id.clone(), at, summary })
+        course.interruption.clone()
     }
 
     /// Returns true if `time` has come. Either way, a check follows that sees the outcome.

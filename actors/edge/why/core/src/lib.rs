@@ -66,8 +66,8 @@ pub use listener::{BindFailure, ClosedSocket, Listener, ListenerAnswers, Listene
 pub use ports::{PortCheck, PortProblem, PortReport};
 pub use problems::{
     Cause, backup_problems, cause_of, diverged_copies, ended_at, ending, forecast, incident_causes,
-    killed_at, lost_host_behind, no_leader, problems, service_problems, shown_problems, stalled,
-    superseding,
+    killed_at, lost_host_behind, no_leader, problems, serves_meanwhile, service_problems,
+    shown_problems, stalled, superseding,
 };
 
 use chain::{BrokenLink, Chain};

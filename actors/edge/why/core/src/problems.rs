@@ -23,7 +23,7 @@ pub use ending::{ended_at, ending};
 pub use forecast::forecast;
 pub use lost_host::lost_host_behind;
 pub use memory::killed_at;
-pub use workload::{Cause, cause_of};
+pub use workload::{Cause, cause_of, serves_meanwhile};
 
 use crate::chain::{Chain, Link};
 use crate::checks::Context;
@@ -62,7 +62,7 @@ pub fn shown_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
 pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     let observed = Observations { now, ..Observations::default() };
     let cx = Context { state, observed: &observed };
-    let mut search = Search { cx, found: BTreeMap::new(), waits: Vec::new() };
+    let mut search = Search::new(cx);
     for node in state.nodes.values().filter(|node| node.leaving != Some(Leaving::Force)) {
         search.node(node);
     }
@@ -99,7 +99,7 @@ pub fn backup_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     }
     let observed = Observations { now, ..Observations::default() };
     let cx = Context { state, observed: &observed };
-    let mut search = Search { cx, found: BTreeMap::new(), waits: Vec::new() };
+    let mut search = Search::new(cx);
     for name in BTreeSet::from_iter(state.data_groups.keys().map(|key| &key.deployment)) {
         search.backups(name);
     }
@@ -110,7 +110,7 @@ pub fn backup_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
 pub fn service_problems(state: &State, name: &DeploymentName, now: WallMs) -> Vec<Problem> {
     let observed = Observations { now, ..Observations::default() };
     let cx = Context { state, observed: &observed };
-    let mut search = Search { cx, found: BTreeMap::new(), waits: Vec::new() };
+    let mut search = Search::new(cx);
     if let Some(deployment) = state.deployments.get(name)
         && deployment.deleting.is_none()
         && !state.is_paused()
@@ -123,6 +123,15 @@ pub fn service_problems(state: &State, name: &DeploymentName, now: WallMs) -> Ve
     firing::add(state, &mut found, firing::announced(state).filter(is_own));
     found.retain(|problem| SERVICE_KINDS.contains(&problem.kind));
     found
+}
+
+/// Returns true if a problem is about a route that lacks its auth service, and not about replicas.
+pub(crate) fn is_closed_route(cx: Context<'_>, name: &DeploymentName, problem: &Problem) -> bool {
+    let mut search = Search::new(cx);
+    if let Some(deployment) = cx.state.deployments.get(name) {
+        search.closed_routes(deployment);
+    }
+    search.found.values().any(|closed| closed == problem)
 }
 
 /// Returns a problem for each diverged copy, even if the cluster is paused.
@@ -181,7 +190,11 @@ struct Search<'a> {
     waits: Vec<(String, String)>,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    fn new(cx: Context<'a>) -> Search<'a> {
+        Search { cx, found: BTreeMap::new(), waits: Vec::new() }
+    }
+
     fn node(&mut self, node: &Node) {
         let cx = self.cx;
         let host = node.name.as_str();

@@ -9,7 +9,7 @@ use jaco_model::entity::{
     Deployment, Instance, InstanceState, Replica, Run, RunState, ScheduleKey,
 };
 use jaco_model::exit::is_for_memory;
-use jaco_model::spec::{DeploymentSpec, Schedule, ServiceSpec};
+use jaco_model::spec::{Schedule, ServiceSpec};
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis};
 use jaco_reports::{schedule_failure, shown_run};
@@ -33,12 +33,7 @@ pub enum Cause {
 
 /// Returns the cause of a service's outage, or `None` for another problem or an unknown cause.
 pub fn cause_of(state: &State, problem: &Problem) -> Option<Cause> {
-    if problem.kind != ProblemKind::ServiceDown {
-        return None;
-    }
-    let (deployment, service) = problem.subject.split_once('/')?;
-    let slots = state.replicas_of(&(deployment.into(), service.into()));
-    let replicas = Vec::from_iter(slots.map(|replica| assess(state, replica)));
+    let replicas = replicas_in_outage(state, problem);
     let held_up = replicas.iter().find(|assessed| assessed.verdict.obstacle().is_some())?;
     let fault = held_up.verdict.obstacle()?;
     Some(match fault.code {
@@ -50,6 +45,22 @@ pub fn cause_of(state: &State, problem: &Problem) -> Option<Cause> {
         | ErrorCode::StartTimeout => Cause::Program,
         code => Cause::Other(code),
     })
+}
+
+/// Returns true if a service counts as down although a replica serves, as it does between crashes.
+pub fn serves_meanwhile(state: &State, problem: &Problem) -> bool {
+    replicas_in_outage(state, problem).iter().any(|assessed| assessed.verdict.is_available())
+}
+
+/// Returns the replicas of a service that is down, and none for another problem.
+fn replicas_in_outage<'a>(state: &'a State, problem: &Problem) -> Vec<Assessment<'a>> {
+    let (ProblemKind::ServiceDown, Some((deployment, service))) =
+        (problem.kind, problem.subject.split_once('/'))
+    else {
+        return Vec::new();
+    };
+    let slots = state.replicas_of(&(deployment.into(), service.into()));
+    slots.map(|replica| assess(state, replica)).collect()
 }
 
 impl Search<'_> {
@@ -70,7 +81,7 @@ impl Search<'_> {
                 self.memory_kills(name, &service.name);
             }
         }
-        self.closed_routes(deployment, &record.spec);
+        self.closed_routes(deployment);
         for record in state.schedules_of(name).filter(|record| !record.paused && !record.stopped) {
             if let Some(schedule) = state.schedule_spec(&record.key) {
                 self.schedule(&record.key, schedule);
@@ -80,9 +91,10 @@ impl Search<'_> {
 
     /// Adds the services whose auth service is gone or no longer shared. One that is merely down has
     /// a problem of its own.
-    fn closed_routes(&mut self, deployment: &Deployment, spec: &DeploymentSpec) {
+    pub(super) fn closed_routes(&mut self, deployment: &Deployment) {
         let state = self.cx.state;
         let name = &deployment.name;
+        let Some(spec) = state.current(name).map(|record| &record.spec) else { return };
         for route in &spec.routes {
             let auth =
                 route.options.forward_auth.as_ref().filter(|auth| !state.hides_auth_service(auth));
