@@ -6,6 +6,9 @@ use jaco_wire::{EntryHeader, decode_entry, encode_entry};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
+/// The size of the largest entry that Raft takes.
+pub const ENTRY_MAX: usize = 1 << 20;
+
 /// The body of an entry; the rest of the envelope is its header.
 #[derive(Serialize, Deserialize)]
 struct Body<'a> {
@@ -52,6 +55,17 @@ pub fn encode_at(
         command: Cow::Borrowed(&envelope.command),
     };
     encode_entry(&header, &body, level)
+}
+
+/// Returns the least size of an entry with this command. Its envelope adds a few hundred bytes.
+///
+/// # Errors
+/// As for [`encode`].
+pub fn least_size(command: &Command) -> Result<usize, jaco_wire::Error> {
+    let header = EntryHeader { request_id: [0; 16], at_ms: 0, identity: String::new() };
+    let command = Cow::Borrowed(command);
+    let body = Body { os_user: None, token: None, receipt: None, trace: None, command };
+    Ok(encode_entry(&header, &body, 0)?.len())
 }
 
 /// Decodes a log entry.

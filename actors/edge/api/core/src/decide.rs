@@ -25,8 +25,8 @@ use crate::privilege::Admission;
 use crate::request::Request;
 use crate::warning_kind::WarningKind;
 use crate::{
-    argument_limits, backups, compile, data, disabled, dns_provider, files, kept_files, project,
-    proxies, standbys,
+    argument_limits, backups, compile, data, disabled, dns_provider, entry_size, files, kept_files,
+    project, proxies, standbys,
 };
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
@@ -83,6 +83,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
 
     let given_up = data::given_up(request, state)?;
     let mut command = command(request, state, spec, &pins);
+    findings.objections.extend(entry_size::check(&command).err());
     files::check_writes(state, &command, &mut findings);
     findings.stop_if_opposed(options)?;
     command.upgrade = data::list_changes(request, facts, &command, &mut findings)?;

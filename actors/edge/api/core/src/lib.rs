@@ -46,6 +46,7 @@ pub mod backups;
 mod data;
 mod disabled;
 mod dns_provider;
+mod entry_size;
 pub mod files;
 pub mod images;
 pub mod kept_files;

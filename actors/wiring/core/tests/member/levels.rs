@@ -110,3 +110,8 @@ fn a_rekey_enters_the_log_only_at_its_level_and_after_the_removals_before_it() {
         assert_eq!(world.router.state().applied_index == index, expected.is_some());
     }
 }
+
+#[test]
+fn raft_takes_the_largest_entry_that_an_apply_allows() {
+    assert_eq!(jaco_raft_core::Limits::default().command_max, jaco_codec::entry::ENTRY_MAX);
+}

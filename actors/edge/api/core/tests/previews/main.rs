@@ -86,3 +86,20 @@ fn a_cancelled_plan_runs_no_further_pass() {
     scenario.cancellation.cancel();
     assert_eq!(plan(&world.state, &decision, &scenario).unwrap_err(), Cancellation::fault());
 }
+
+#[test]
+fn a_plan_names_the_limit_of_a_revision_that_an_apply_would_meet() {
+    let world = World::new();
+    let objection = |n_services: usize| {
+        let mut service = fixtures::service("web", &[]);
+        service.container.environment.insert("TEXT".to_owned(), "x".repeat(100_000));
+        let named = |n| ServiceSpec { name: format!("web{n}").as_str().into(), ..service.clone() };
+        let spec = fixtures::deployment("shop", &Vec::from_iter((0..n_services).map(named)));
+        let decision = world.decide(&spec, Options::default());
+        plan(&world.state, &decision, &Scenario::default()).unwrap().objections.pop()
+    };
+    assert_eq!(objection(10), None);
+    let message = objection(11).unwrap().message;
+    assert!(message.starts_with("shop is too large: its revision would have 10"), "{message}");
+    assert!(message.ends_with("KiB, and the limit is 1024 KiB"), "{message}");
+}

@@ -126,8 +126,7 @@ fn only_data_on_the_nodes_disks_is_a_part() {
 #[test]
 fn a_group_has_one_backup() {
     let spec = spec("shop", &[("app", vec![mount("data")]), ("db", vec![mount("data")])]);
-    let back_up =
-        |service: &mut ServiceSpec| service.backup = Some(backup_spec("offsite"));
+    let back_up = |service: &mut ServiceSpec| service.backup = Some(backup_spec("offsite"));
     let spec = with(with(spec, "app", back_up), "db", back_up);
     let fault = World::new().0.run(fixtures::apply(spec)).unwrap_err();
     assert_eq!((fault.code, fault.detail("service")), (ErrorCode::ValidationFailed, Some("db")));
