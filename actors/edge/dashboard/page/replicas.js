@@ -5,7 +5,7 @@
 import { filter, matches, to } from "./address.js";
 import { withQuery } from "./api.js";
 import { replicaBadge, replicaTone } from "./blocks.js";
-import { h } from "./dom.js";
+import { h, textOf } from "./dom.js";
 import { bytes, clock, shell } from "./format.js";
 import { output, readLastLines, sourceOf } from "./last-lines.js";
 import { read } from "./live.js";
@@ -75,7 +75,7 @@ export function replicaTable(owner, overview) {
     const { rows, pager } = paged(
       replicas
         .filter((it) => (!service || it.service === service) && (!state || it.state === state))
-        .filter((it) => matches(it.id, it.host, it.image, it.message))
+        .filter((it) => matches(it.id, textOf(replicaBadge(it)), it.host, it.image, it.message))
         .sort((a, b) => urgency(a) - urgency(b)),
     );
     if (rows.length === 0) return empty(replicas.length ? "No replica matches" : "No replicas");

@@ -9,7 +9,7 @@ use jaco_endpoints::view::{SurvivalView, Warning};
 use jaco_model::command::{Command, DataChange};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName};
 use jaco_queries::asks_to_survive;
-use jaco_scheduler::{settled, survey_of, survival_without};
+use jaco_scheduler::{Cancellation, settled, survey_of, survival_without};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -28,6 +28,7 @@ pub fn planned(
     after: &State,
     name: &DeploymentName,
     absent: &BTreeSet<NodeName>,
+    cancellation: &Cancellation,
 ) -> Option<SurvivalView> {
     let is_member = |host: &NodeName| before.nodes.values().any(|node| node.name == *host);
     if !absent.iter().all(is_member) {
@@ -36,7 +37,7 @@ pub fn planned(
     if before.current(name).map(|record| record.number) == Some(after.current(name)?.number) {
         return survival_without(before, name, absent);
     }
-    survival_without(&settled(after, &BTreeSet::from([name.clone()])), name, absent)
+    survival_without(&settled(after, &BTreeSet::from([name.clone()]), cancellation)?, name, absent)
 }
 
 /// The deployments that a command changes, and those whose promises it may end.
@@ -65,8 +66,13 @@ impl Stakes {
 
     /// Returns a warning for each deployment that survives any host `before` the command, but not
     /// once its work is done.
-    pub fn warnings(&self, before: &State, after: &State) -> Vec<(DeploymentName, Warning)> {
-        let after = settled(after, &self.changed);
+    pub fn warnings(
+        &self,
+        before: &State,
+        after: &State,
+        cancellation: &Cancellation,
+    ) -> Vec<(DeploymentName, Warning)> {
+        let Some(after) = settled(after, &self.changed, cancellation) else { return Vec::new() };
         let mut ended = survey_of(&after, &self.promised);
         ended.retain(|name, verdict| !verdict.survives && !is_being_filled(&after, name));
         let earlier = survey_of(before, &ended.keys().cloned().collect());

@@ -4,7 +4,7 @@
 //! surveys take a bounded share of a core and delay no request for long.
 
 use crate::server::cluster_handle::Cluster;
-use crate::server::compute::{compute, dry_run};
+use crate::server::compute::{compute_cancellable, dry_run};
 use jaco_api_core::survival::{self, Stakes, Survey, is_small};
 use jaco_endpoints::view::{DeploymentRow, SurvivalView, Warning};
 use jaco_kit::{Stopwatch, task};
@@ -128,7 +128,9 @@ pub(crate) async fn planned(
     let name = apply.spec.name.clone();
     let before = cluster.states.unfiltered();
     let after = cluster.computed_preview(command).await?;
-    dry_run(move |_| survival::planned(&before, &after, &name, &absent)).await.ok()?
+    dry_run(move |cancellation| survival::planned(&before, &after, &name, &absent, &cancellation))
+        .await
+        .ok()?
 }
 
 impl Cluster {
@@ -137,7 +139,9 @@ impl Cluster {
         let before = self.states.unfiltered();
         let Some(stakes) = Stakes::of(&before, command) else { return Vec::new() };
         let Some(after) = self.computed_preview(command).await else { return Vec::new() };
-        let work = compute(move || stakes.warnings(&before, &after));
+        let work = compute_cancellable(move |cancellation| {
+            stakes.warnings(&before, &after, &cancellation)
+        });
         let Ok(Ok(mut ended)) = timeout(WARNINGS_WAIT_MAX, work).await else { return Vec::new() };
         ended.retain(|(name, _)| rights.reads(name));
         ended.into_iter().map(|(_, warning)| warning).collect()

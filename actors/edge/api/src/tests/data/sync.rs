@@ -14,6 +14,7 @@ use jaco_fixtures::data::directory_copy;
 use jaco_model::command::{DataReport, SyncReport};
 use jaco_model::entity::{OutOfSync, Role, Takeover};
 use jaco_model::{Millis, WallMs};
+use jaco_scheduler::Cancellation;
 
 const MIB: u64 = 1 << 20;
 
@@ -90,7 +91,10 @@ async fn the_advice_names_a_high_price_and_a_group_out_of_sync() {
     let unleased = advice(&server, AdviceResult::ToDo).await;
     assert!(unleased.contains("would not take over") && !unleased.contains("after"), "{unleased}");
 
-    server.daemon.change(|state| *state = jaco_scheduler::settled(state, &["shop".into()].into()));
+    server.daemon.change(|state| {
+        *state = jaco_scheduler::settled(state, &["shop".into()].into(), &Cancellation::default())
+            .unwrap();
+    });
     measure(&server, 10_000, 1_410 * MIB);
     let at_limits = advice(&server, AdviceResult::ToDo).await;
     assert!(!at_limits.contains("waits"), "{at_limits}");

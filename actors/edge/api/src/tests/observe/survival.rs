@@ -10,6 +10,7 @@ use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_model::entity::{Drain, Forecast, Node, NodeStatus};
 use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_scheduler::Cancellation;
 use std::sync::Arc;
 
 const SHOP: &str = "
@@ -27,7 +28,10 @@ async fn protected_with(compose: &str) -> Server {
     let server = cluster(compose).await;
     change_node(&server, "b", |node| node.facts.capacity.memory = 1 << 30);
     start(&server, "shop", "db", "shopdata");
-    server.daemon.change(|state| *state = jaco_scheduler::settled(state, &["shop".into()].into()));
+    server.daemon.change(|state| {
+        *state = jaco_scheduler::settled(state, &["shop".into()].into(), &Cancellation::default())
+            .unwrap();
+    });
     server
 }
 

@@ -2,6 +2,7 @@
 //! moves, the removal of nodes, new standbys, their leases and their return to sync.
 
 use super::playback::Playback;
+use crate::Cancellation;
 use crate::placement::allocations::Allocations;
 use crate::preview::changes::send;
 use crate::preview::nodes::open_route_ports;
@@ -19,8 +20,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Returns the state at which the deployments `names` arrive if all nodes do their work. Only
-/// verdicts may be derived from it.
-pub fn settled(state: &State, names: &BTreeSet<DeploymentName>) -> State {
+/// verdicts may be derived from it. It is `None` if the dry run is cancelled.
+pub fn settled(
+    state: &State,
+    names: &BTreeSet<DeploymentName>,
+    cancellation: &Cancellation,
+) -> Option<State> {
+    let is_cancelled = |_: &State| cancellation.check().is_err();
     let mut copy = state.clone();
     // No simulated node performs a backup or a restore.
     for operation in state.open_operations().filter(|open| open.as_move().is_none()) {
@@ -29,14 +35,15 @@ pub fn settled(state: &State, names: &BTreeSet<DeploymentName>) -> State {
     names.iter().for_each(|name| open_route_ports(&mut copy, name));
     let mut allocations = Allocations::default();
     let mut playback = Playback::after_command(copy, names);
-    playback.run(&mut allocations, &|_| false);
+    playback.run(&mut allocations, &is_cancelled);
     for node in state.nodes.values().filter(|node| node.leaving.is_some()) {
         remove(&mut playback.state, node);
-        playback.run(&mut allocations, &|_| false);
+        playback.run(&mut allocations, &is_cancelled);
     }
+    cancellation.check().ok()?;
     names.iter().for_each(|name| return_to_sync(&mut playback.state, state, name));
     names.iter().for_each(|name| take_leases(&mut playback.state, name));
-    playback.state
+    Some(playback.state)
 }
 
 /// Removes a node, and gives its vote to one that has none.

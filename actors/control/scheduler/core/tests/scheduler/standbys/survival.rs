@@ -6,7 +6,7 @@ use jaco_model::entity::Drain;
 use jaco_model::spec::{DeploymentSpec, Failover, ProjectData, StandbySpec, TlsMode};
 use jaco_model::{Millis, NodeName};
 use jaco_queries::interrupted_services;
-use jaco_scheduler::{settled, survey, survival_without};
+use jaco_scheduler::{Cancellation, settled, survey, survival_without};
 use jaco_views::SurvivalView;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ impl Cluster {
     }
 
     pub(super) fn settled_verdict(&self) -> SurvivalView {
-        survey(&settled(&self.world.state, &[shop()].into())).remove(&shop()).unwrap()
+        let state = settled(&self.world.state, &[shop()].into(), &Cancellation::default());
+        survey(&state.unwrap()).remove(&shop()).unwrap()
     }
 }
 
@@ -94,13 +95,23 @@ fn project(name: &str, services: &str) -> DeploymentSpec {
 }
 
 #[test]
+fn a_cancelled_dry_run_has_no_state_to_judge() {
+    let mut world = World::new(2);
+    world.apply(project("shop", "db volume=data")).unwrap();
+    let cancellation = Cancellation::default();
+    cancellation.cancel();
+    assert!(settled(&world.state, &[shop()].into(), &cancellation).is_none());
+}
+
+#[test]
 fn a_hundred_projects_on_fifty_nodes_survive_each_node() {
     let mut world = World::new(50);
     for number in 0..100 {
         let services = "db volume=data; web volume=up after=db:healthy; api replicas=8";
         world.apply(project(&format!("p{number}"), services)).unwrap();
     }
-    let state = settled(&world.state, &world.state.deployments.keys().cloned().collect());
+    let names = world.state.deployments.keys().cloned().collect();
+    let state = settled(&world.state, &names, &Cancellation::default()).unwrap();
     let verdicts = survey(&state);
     assert_eq!(verdicts.len(), 100);
     for verdict in verdicts.values() {
