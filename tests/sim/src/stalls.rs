@@ -18,7 +18,7 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// The seeds that run the scenario. Six in a row lose a leader and a follower with each [`Stalling`].
+/// The seeds that run the scenario. Six in a row lose a leader and a follower with each kind of stall.
 pub const STALL_SEEDS: Range<u64> = 15_000_000_000..16_000_000_000;
 
 const DEPLOYMENT: &str = "site";

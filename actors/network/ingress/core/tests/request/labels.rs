@@ -52,7 +52,7 @@ fn without_the_setting_there_is_a_notice_and_no_route() {
             outcome.notices.iter().any(|notice| notice.contains("routes_from: labels")),
             "{title}"
         );
-        assert_eq!(outcome.spec.expect("a spec").routes, [], "{title}");
+        assert_eq!(outcome.spec.expect("a spec").routes, [].into(), "{title}");
     }
 }
 
