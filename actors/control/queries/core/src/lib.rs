@@ -47,7 +47,9 @@ pub use data::takeover::{
 pub use data::unprotected::{GapCause, Protection, Unprotected, unprotected_data};
 pub use data::volatile::{Volatile, volatile_data};
 pub use data::writers::{SHARE_LABEL, Writer};
-pub use deploy::blockers::{check_move_unblocked, placement_blocker, run_blocker};
+pub use deploy::blockers::{
+    check_move_unblocked, placement_blocker, rolled_out_before, run_blocker,
+};
 pub use deploy::content::{content_of_every_node, earlier_versions, live_content};
 pub use deploy::given_up::{given_up_instances, was_given_up};
 pub use deploy::same_program::is_update_of_same_program;

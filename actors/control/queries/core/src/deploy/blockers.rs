@@ -5,9 +5,11 @@
 //!
 //! Tested by the scheduler's `42_blockers.txt`.
 
-use jaco_model::entity::{Desired, Instance, Node, RolloutState, Run};
+use jaco_model::entity::{Deployment, Desired, Instance, Node, RolloutState, Run};
+use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, prose};
 use jaco_state::{DataGroup, State, assess, assess_instance, stopped_fault};
+use std::collections::BTreeSet;
 
 /// The reasons for rejecting a node that `jaco node uncordon` removes.
 const CLOSED: [&str; 2] = ["cordoned", "draining"];
@@ -18,9 +20,10 @@ const UNSUITABLE: [&str; 4] = ["not_in_hosts", "platform", "constraint", "volume
 /// Fails if a move would wait for a rollout that cannot go on.
 pub fn check_move_unblocked(state: &State, group: &DataGroup) -> Result<(), Fault> {
     let mut outdated = state.outdated_group_instances(group).into_iter();
-    let Some(blocker) = outdated.find_map(|instance| rollout_blocker(state, instance)) else {
-        return Ok(());
-    };
+    let blocker = outdated.find_map(|instance| {
+        rollout_blocker(state, instance).or_else(|| earlier_rollout_blocker(state, instance))
+    });
+    let Some(blocker) = blocker else { return Ok(()) };
     let message = format!("{} cannot move while {}", group.key, blocker.message);
     Err(Fault { code: ErrorCode::Conflict, message, details: blocker.details })
 }
@@ -47,6 +50,48 @@ pub(crate) fn rollout_blocker(state: &State, instance: &Instance) -> Option<Faul
         return dependency_blocker(state, deployment, stopped);
     }
     dependency_blocker(state, deployment, obstacle.dependency()?)
+}
+
+/// Returns a paused rollout that comes before that of an instance's service, which until then has no
+/// reason of its own for waiting. It does not block a drain, which replaces replicas out of turn.
+fn earlier_rollout_blocker(state: &State, instance: &Instance) -> Option<Fault> {
+    let name = &instance.deployment;
+    let (deployment, record) = state.deployments.get(name).zip(state.current(name))?;
+    let is_open = |service: &&ServiceName| {
+        let rollout = state.rollouts.get(&(name.clone(), (*service).clone()));
+        rollout.is_some_and(|rollout| rollout.state != RolloutState::Completed)
+    };
+    let mut seen = BTreeSet::new();
+    let mut waiting = vec![&instance.service];
+    while let Some(service) = waiting.pop() {
+        let Some(spec) = record.spec.services.get(service) else { continue };
+        for earlier in rolled_out_before(deployment, &record.spec, spec).filter(is_open) {
+            if let Some(paused) = paused_rollout(state, name, earlier) {
+                return Some(paused);
+            }
+            if seen.insert(earlier) {
+                waiting.push(earlier);
+            }
+        }
+    }
+    None
+}
+
+/// Returns the prerequisites of a service whose rollouts must complete before its own begins. A
+/// stopped one makes no progress, so its condition decides instead.
+pub fn rolled_out_before<'a>(
+    deployment: &'a Deployment,
+    revision: &'a DeploymentSpec,
+    service: &'a ServiceSpec,
+) -> impl Iterator<Item = &'a ServiceName> {
+    let is_optional = |name: &ServiceName| {
+        service.depends_on.iter().any(|needed| needed.service == *name && !needed.required)
+    };
+    service.prerequisites().filter(move |name| {
+        revision.services.contains_key(*name)
+            && !is_optional(name)
+            && !deployment.stopped.contains(*name)
+    })
 }
 
 /// Returns the reason why a run that waits for its start cannot start.

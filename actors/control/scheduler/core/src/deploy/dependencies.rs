@@ -8,6 +8,7 @@ use jaco_model::entity::{
 };
 use jaco_model::spec::{Dependency, DeploymentSpec, ServiceSpec};
 use jaco_model::{Fault, ServiceName, WallMs};
+use jaco_queries::rolled_out_before;
 use jaco_state::{State, Verdict, assess, dependency_met};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,22 +56,14 @@ pub(crate) fn depends_on(
 }
 
 /// Returns true if all required dependencies have completed their rollout to the current revision.
-/// A stopped one makes no progress, so its condition decides.
 pub(crate) fn are_rolled_out(
     rollouts: &Rollouts<'_>,
     deployment: &Deployment,
     record: &RevisionRecord,
     spec: &ServiceSpec,
 ) -> bool {
-    let is_optional = |name: &ServiceName| {
-        spec.depends_on.iter().any(|dependency| dependency.service == *name && !dependency.required)
-    };
-    spec.prerequisites().all(|name| {
-        !record.spec.services.contains_key(name)
-            || is_optional(name)
-            || deployment.stopped.contains(name)
-            || rollouts.has_completed(&deployment.name, name, record.number)
-    })
+    rolled_out_before(deployment, &record.spec, spec)
+        .all(|name| rollouts.has_completed(&deployment.name, name, record.number))
 }
 
 /// Returns true if the slot's next instance must wait for `depends_on`, which is the case when a
