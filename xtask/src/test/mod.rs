@@ -1,5 +1,7 @@
 //! `cargo xtask test`: the command line, which chooses suites and tests.
 
+mod areas;
+mod changed;
 mod cpu;
 mod journal;
 mod names;
@@ -19,10 +21,12 @@ use anyhow::{Result, bail, ensure};
 use argh::{EarlyExit, FromArgs};
 use jaco_lab::DevBuild;
 
+use self::changed::Choice;
 use self::journal::Journal;
 use self::runner::Runner;
-use self::selection::Filter;
-use self::suites::{DEFAULT, EXTENDED, RELEASES, SUITES, Suite};
+use self::selection::{Filter, slow_tests};
+use self::suites::{CHANGED, DEFAULT, EXTENDED, RELEASES, SUITES, Suite};
+use self::targets::Target;
 use crate::phases::Phases;
 use crate::preflight;
 
@@ -36,6 +40,7 @@ pub(crate) use rules::violations;
     name = "test",
     example = "cargo xtask test -p jaco-state --lint",
     example = "cargo xtask test the_guide_runs",
+    example = "cargo xtask test --changed",
     example = "cargo xtask test --moves",
     example = "cargo xtask test --all --without kernel",
     example = "UPDATE_GOLDEN=1 cargo xtask test -p jaco-state",
@@ -44,12 +49,18 @@ pub(crate) use rules::violations;
     note = "UPDATE_GOLDEN=1 rewrites golden files. docs/testing.md has more variables."
 )]
 pub(crate) struct Test {
-    /// print the table of suites
+    /// print the table of suites, or with --changed its choice, and run nothing
     #[argh(switch)]
     list: bool,
     /// run this suite; may be repeated, and --NAME is short for --suite NAME
     #[argh(option, from_str_fn(suites::find))]
     suite: Vec<&'static Suite>,
+    /// run the slow labs that guard the files which differ from main, committed or not
+    #[argh(switch)]
+    changed: bool,
+    /// with --changed: compare with this revision instead of main
+    #[argh(option)]
+    since: Option<String>,
     /// run every suite, which takes hours, and print a line for each
     #[argh(switch)]
     all: bool,
@@ -104,11 +115,27 @@ impl Test {
     }
 
     pub(crate) fn run(self) -> Result<ExitCode> {
+        if self.changed {
+            return self.run_changed();
+        }
         if self.list {
             SUITES.iter().for_each(|suite| println!("{:<9} {}", suite.name, suite.about));
             return Ok(ExitCode::SUCCESS);
         }
         self.run_after(Phases::begin())
+    }
+
+    fn run_changed(self) -> Result<ExitCode> {
+        self.suites()?;
+        let paths = changed::paths_since(self.since.as_deref().unwrap_or("main"))?;
+        let choice = Choice::new(&paths, &Target::all()?, &slow_tests()?)?;
+        println!("{choice}");
+        let filters = choice.tests();
+        if self.list || filters.is_empty() {
+            return Ok(ExitCode::SUCCESS);
+        }
+        let chosen = Test { suite: vec![&CHANGED], filters, lint: self.lint, ..Test::default() };
+        chosen.run_after(Phases::begin())
     }
 
     fn run_after(self, phases: Phases) -> Result<ExitCode> {
@@ -138,6 +165,12 @@ impl Test {
     }
 
     fn suites(&self) -> Result<Vec<&'static Suite>> {
+        ensure!(self.changed || self.since.is_none(), "--since needs --changed");
+        let has_own_choice = self.all || !self.suite.is_empty() || !self.filter().is_empty();
+        ensure!(
+            !(self.changed && has_own_choice),
+            "--changed chooses the tests; leave out --all, suites, packages and filters"
+        );
         let has_plug = self.runs_all() || self.suite.iter().any(|suite| suite.name == "plug");
         ensure!(has_plug || !self.write, "--write needs --plug");
         if self.runs_all() {
@@ -205,6 +238,9 @@ mod tests {
     fn a_flag_that_would_do_nothing_is_refused() {
         for line in [
             "--write",
+            "--since main",
+            "--changed word",
+            "--changed --moves",
             "--resume",
             "--without kernel",
             "--all --resume word",

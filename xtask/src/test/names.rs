@@ -13,6 +13,8 @@ use anyhow::{Context, Result};
 pub(super) struct TestFunction {
     /// Its path in the target, such as `apply::tests::is_idempotent`.
     pub(super) name: String,
+    /// The file that has it.
+    pub(super) file: PathBuf,
     /// The reason for which a plain `cargo test` ignores it, such as `needs root`.
     pub(super) ignore_reason: Option<String>,
 }
@@ -58,7 +60,11 @@ fn in_file(file: &Path, top: &Module) -> Result<Vec<TestFunction>> {
             }
         } else if has_test_attribute && let Some(name) = function_name(code) {
             let name = format!("{}{name}", module.prefix);
-            tests.push(TestFunction { name, ignore_reason: ignore_reason.take() });
+            tests.push(TestFunction {
+                name,
+                file: file.to_owned(),
+                ignore_reason: ignore_reason.take(),
+            });
             has_test_attribute = false;
         } else if let Some(declaration) = without_visibility(code).strip_prefix("mod ") {
             if let Some(name) = declaration.strip_suffix(';') {

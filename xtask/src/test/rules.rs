@@ -7,6 +7,7 @@ use jaco_it::list;
 use jaco_lab::Release;
 use serde_json::Value;
 
+use super::changed;
 use super::selection::{SLOW_LIST, slow_tests};
 use super::suites::DEFAULT_LABS;
 use super::targets::Target;
@@ -21,6 +22,7 @@ pub(crate) fn violations() -> Result<Vec<String>> {
     for name in DEFAULT_LABS {
         violations.extend(unclear_name("DEFAULT_LABS", name, &targets));
     }
+    violations.extend(changed::violations(&targets)?);
     let [.., last_release] = Release::ALL;
     if !DEFAULT_LABS.iter().any(|name| name.contains(last_release.test_word)) {
         violations.push(format!("DEFAULT_LABS: no upgrade from {}", last_release.version));

@@ -26,6 +26,8 @@ pub(super) enum Scope {
     Extended,
     Slow,
     Releases,
+    /// The tests of all suites, among which the filter chooses.
+    Any,
     /// Whole test targets, by their names.
     Targets(&'static [&'static str]),
 }
@@ -61,6 +63,7 @@ impl Selection {
     ) -> Result<Self> {
         let is_in_scope = |target: &&Target| match scope {
             Scope::Targets(names) => target.kind == Kind::Test && names.contains(&&*target.name),
+            Scope::Any => true,
             _ => target.own_suite().is_none(),
         };
         let targets = all.iter().filter(is_in_scope).cloned().collect();
@@ -74,7 +77,7 @@ impl Selection {
             Scope::Default if filter.words.is_empty() => selection.skip(slow),
             Scope::Slow => selection.keep(slow),
             Scope::Releases => selection.keep(&[RELEASE_WORD.to_owned()]),
-            Scope::Default | Scope::Targets(_) => {}
+            Scope::Default | Scope::Any | Scope::Targets(_) => {}
         }
         if !filter.packages.is_empty() {
             selection.keep_packages(&filter.packages)?;

@@ -78,6 +78,13 @@ pub(super) const RELEASES: Suite = Suite {
     parts: &[Part::Tests(Scope::Releases)],
 };
 
+/// It is not in [`SUITES`], because it has no tests of its own: `--changed` chooses them.
+pub(super) const CHANGED: Suite = Suite {
+    name: "changed",
+    about: "the slow labs for the changed files",
+    parts: &[Part::Tests(Scope::Any)],
+};
+
 /// In the order in which `--all` runs them.
 pub(super) static SUITES: [Suite; 20] = [
     DEFAULT,

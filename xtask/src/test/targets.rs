@@ -113,7 +113,11 @@ impl Target {
 #[cfg(test)]
 impl Target {
     pub(super) fn sample(package: &str, kind: Kind, name: &str, tests: &[&str]) -> Target {
-        let function = |name: &&str| TestFunction { name: (*name).to_owned(), ignore_reason: None };
+        let function = |name: &&str| TestFunction {
+            name: (*name).to_owned(),
+            file: name.into(),
+            ignore_reason: None,
+        };
         Target {
             package: package.to_owned(),
             name: name.to_owned(),
