@@ -126,6 +126,7 @@ pub fn find_id(text: &str, name: &str) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn a_stale_socket_is_replaced_and_a_live_one_is_not() {
@@ -134,7 +135,7 @@ mod tests {
         drop(UnixListener::bind(&path).unwrap());
         remove_stale(&path).unwrap();
         let _live = UnixListener::bind(&path).unwrap();
-        assert!(matches!(remove_stale(&path), Err(Error::InUse(_))));
+        assert_matches!(remove_stale(&path), Err(Error::InUse(_)));
     }
 
     #[test]
@@ -164,7 +165,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("jaco.sock");
         std::fs::write(&path, "precious").unwrap();
-        assert!(matches!(remove_stale(&path), Err(Error::NotASocket(_))));
+        assert_matches!(remove_stale(&path), Err(Error::NotASocket(_)));
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "precious");
     }
 }

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 const ADMISSIONS_MAX: usize = 16;
 
 /// Time allowed for persisting and applying a fully received snapshot.
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
+const INSTALL_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The receivers of incoming peer messages.
 #[derive(Clone)]

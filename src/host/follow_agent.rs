@@ -24,7 +24,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The wait for a deletion that is in the way. After it, the daemon repeats the check.
 const DELETION_WAIT: Millis = Millis::secs(10);

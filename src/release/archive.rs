@@ -81,6 +81,7 @@ fn unpack_at_most(archive: &[u8], size_max: u64) -> Result<(Name, Vec<u8>), Erro
 mod tests {
     use super::*;
     use flate2::{Compression, write::GzEncoder};
+    use std::assert_matches;
 
     const DIRECTORY: &str = "jaco-v1.2.3-linux-arm64";
 
@@ -153,6 +154,6 @@ mod tests {
         for end in 0..archive.len() {
             assert!(unpack(&archive[..end]).is_err(), "{end}");
         }
-        assert!(matches!(unpack_at_most(&archive, 4_096), Err(Error::Unreadable(_))));
+        assert_matches!(unpack_at_most(&archive, 4_096), Err(Error::Unreadable(_)));
     }
 }

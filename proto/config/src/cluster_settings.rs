@@ -183,7 +183,7 @@ mod tests {
                 .iter()
                 .all(|(key, _)| keys::find(key).is_some_and(|key| !key.is_reserved()))
         );
-        assert!(CLUSTER_KEYS.windows(2).all(|pair| pair[0].0 < pair[1].0));
+        assert!(CLUSTER_KEYS.is_sorted_by(|a, b| a.0 < b.0));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use jaco_wire::{
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use std::assert_matches;
 
 fn header() -> EntryHeader {
     EntryHeader {
@@ -113,15 +114,15 @@ fn unknown_versions_are_rejected_by_name() {
     assert_eq!(entry[..2], [8, 1], "the format is the first field");
     entry[1] = 99;
     let refused = decode_entry::<Value>(&entry);
-    assert!(matches!(
+    assert_matches!(
         refused,
         Err(Error::UnknownFormat { found: 99, supported: jaco_model::level::NEWEST, .. })
-    ));
+    );
 
     let s = snapshot();
     let mut bytes = encode_snapshot(&s.header, &s.sections).unwrap();
     bytes[8] = 99;
-    assert!(matches!(decode_snapshot(&bytes), Err(Error::UnknownFormat { found: 99, .. })));
+    assert_matches!(decode_snapshot(&bytes), Err(Error::UnknownFormat { found: 99, .. }));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use jaco_wire::peer::{
     Request, decode_frame, encode_frame, frame_length,
 };
 use proptest::prelude::*;
+use std::assert_matches;
 
 /// One frame of each type and outcome.
 fn frames() -> Vec<Frame> {
@@ -68,7 +69,7 @@ fn peer_protocol_1_is_what_it_was() {
 #[test]
 fn sizes_are_bounded_on_both_sides() {
     let too_large = Frame::SnapshotChunk { offset: 0, data: vec![0; FRAME_MAX] };
-    assert!(matches!(encode_frame(too_large), Err(Error::FrameSize { .. })));
+    assert_matches!(encode_frame(too_large), Err(Error::FrameSize { .. }));
     for len in [0, 8 * 1024 * 1024 + 1, u32::MAX] {
         assert!(matches!(frame_length(len.to_be_bytes()), Err(Error::FrameSize { .. })), "{len}");
     }
@@ -77,11 +78,11 @@ fn sizes_are_bounded_on_both_sides() {
 
 #[test]
 fn unknown_bodies_and_outcomes_are_errors() {
-    assert!(matches!(decode_frame(&[]), Err(Error::Frame { .. })));
+    assert_matches!(decode_frame(&[]), Err(Error::Frame { .. }));
     // An unknown message in field 60.
-    assert!(matches!(decode_frame(&[0xe2, 0x03, 0]), Err(Error::Frame { .. })));
+    assert_matches!(decode_frame(&[0xe2, 0x03, 0]), Err(Error::Frame { .. }));
     // A response with outcome 9.
-    assert!(matches!(decode_frame(&[0x4a, 2, 0x10, 9]), Err(Error::Frame { .. })));
+    assert_matches!(decode_frame(&[0x4a, 2, 0x10, 9]), Err(Error::Frame { .. }));
 }
 
 #[test]

@@ -18,7 +18,7 @@ use std::thread::park_timeout;
 use std::time::Duration;
 
 /// The time until the next login after a refusal, each of which the server logs.
-const REFUSED_RETRY: Duration = Duration::from_secs(60);
+const REFUSED_RETRY: Duration = Duration::from_mins(1);
 /// The most characters of a user's setting that are reported.
 const SETTING_CHARS_MAX: usize = 200;
 

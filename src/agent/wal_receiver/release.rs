@@ -20,7 +20,7 @@ use std::time::Duration;
 /// The time in which an idle checkpointer reads the file.
 const READ_TIME: Duration = Duration::from_millis(10);
 /// Ends the wait on a file system that records no reads.
-const CHECKPOINTER_TIMEOUT: Duration = Duration::from_secs(300);
+const CHECKPOINTER_TIMEOUT: Duration = Duration::from_mins(5);
 
 pub(super) fn release(wal_receiver: &WalReceiver) -> Result<(), WalReceiverObstacle> {
     let _turn = locked(&wal_receiver.turn);

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A search lists the files of every table.
-pub(super) const SEARCH_INTERVAL: Duration = Duration::from_secs(300);
+pub(super) const SEARCH_INTERVAL: Duration = Duration::from_mins(5);
 
 /// A file that cannot be read only costs the warning.
 pub(super) fn search(server: &Server) -> Vec<Volatility> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The time for which a lost daemon or leader is waited for, which allows for a reboot.
-const OUTAGE_MAX: Duration = Duration::from_secs(300);
+const OUTAGE_MAX: Duration = Duration::from_mins(5);
 
 /// The state of one wait. A clone has the same deadline.
 #[derive(Clone, Debug)]

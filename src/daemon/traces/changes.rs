@@ -19,10 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A change explains no decision after this time, even if its rollout goes on.
-const CAUSE_LIFETIME: Duration = Duration::from_secs(3_600);
+const CAUSE_LIFETIME: Duration = Duration::from_hours(1);
 
 /// Without a rollout, a change is complete after this time without a decision.
-const QUIET: Duration = Duration::from_secs(60);
+const QUIET: Duration = Duration::from_mins(1);
 
 /// A span that others follow from, and the change at the root of both.
 #[derive(Clone)]

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Requests about an instance belong to a decision for this long. It allows for a slow pull.
-const SUBJECT_LIFETIME: Duration = Duration::from_secs(900);
+const SUBJECT_LIFETIME: Duration = Duration::from_mins(15);
 
 /// An instance of this node that a traced change starts or stops.
 struct Subject {

@@ -3,6 +3,7 @@
 use super::files::Action;
 use super::undo::Undo;
 use super::*;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -98,7 +99,7 @@ fn a_version_that_cannot_read_the_data_is_not_installed() {
     fs::create_dir(data.join("node")).unwrap();
     fs::write(data.join("node/id"), r#"{ "format": 9 }"#).unwrap();
     let error = install_with(&target(&root), &binary, &[]).unwrap_err();
-    assert!(matches!(&error, Error::Data(why) if why.contains("format 9")), "{error}");
+    assert_matches!(&error, Error::Data(why) if why.contains("format 9"));
     assert_eq!(files(&root).into_keys().collect::<Vec<_>>(), ["/var/lib/jaco/node/id"]);
     // Corrupt data must not block the installation, because a newer version may repair it.
     fs::write(data.join("node/id"), "damaged").unwrap();
@@ -107,7 +108,7 @@ fn a_version_that_cannot_read_the_data_is_not_installed() {
     fs::write(data.join("node/id"), r#"{ "format": 9 }"#).unwrap();
     fs::rename(&data, root.join("moved")).unwrap();
     fs::write(target(&root).at(CONFIG_FILE), "data_dir: /moved\nnewer_key: 1\n").unwrap();
-    assert!(matches!(install_with(&target(&root), &binary, &[]), Err(Error::Data(_))));
+    assert_matches!(install_with(&target(&root), &binary, &[]), Err(Error::Data(_)));
 }
 
 #[test]

@@ -18,7 +18,7 @@ use crate::run::Run;
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
 
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Exit code of a daemon that asks for a restart.
 const EXIT_RESTART: i32 = 75;

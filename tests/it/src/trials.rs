@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use jaco_lab::{Host, until_true};
 
-const LIMIT: Duration = Duration::from_secs(4 * 3600);
+const LIMIT: Duration = Duration::from_hours(4);
 
 /// Says how to enter a host, and waits until somebody removes a file, whose name it prints.
 pub fn keep_for_trials(host: &Host) -> Result<()> {

@@ -48,7 +48,7 @@ pub const PORT: u16 = 5432;
 const ACCOUNTS_PER_MEGABYTE: u64 = 1000;
 
 /// Timeout for a server to start, recover and answer.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The programs of PostgreSQL that the benchmarks and their peers need.
 const BENCHMARK_PROGRAMS: [&str; 5] =

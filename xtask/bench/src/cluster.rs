@@ -38,7 +38,7 @@ const SIZES: [u8; 3] = [10, 20, 40];
 const FAILOVER_MAX: f64 = 20.0;
 
 /// Timeout for each expected state.
-const LIMIT: Duration = Duration::from_secs(180);
+const LIMIT: Duration = Duration::from_mins(3);
 
 /// Long, because the answers are large and the hosts need the CPU time.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -29,7 +29,7 @@ pub(crate) struct Cost {
 
 /// Runs a command, which must succeed within ten minutes.
 pub(crate) fn cost_of(command: &mut Command) -> Result<Cost> {
-    let (limit, poll, mut memory_mb) = (Duration::from_secs(600), Duration::from_millis(2), 0.0);
+    let (limit, poll, mut memory_mb) = (Duration::from_mins(10), Duration::from_millis(2), 0.0);
     let (time, status) = timed(|| {
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
         until_every("the command to exit", limit, poll, || {

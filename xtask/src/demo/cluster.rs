@@ -20,7 +20,7 @@ const SERVICE: &str = "hello/web";
 const NO_SYSTEMD_ENABLE: &str = "--no-systemd-enable";
 
 /// Timeout for each expected cluster state.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_mins(1);
 
 /// Delay between retries.
 const PAUSE: Duration = Duration::from_millis(10);

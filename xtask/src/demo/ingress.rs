@@ -19,7 +19,7 @@ const DOMAIN: &str = "door.example.com";
 const DEPLOYMENT: &str = "door";
 
 /// Timeout for a node to serve the certificate.
-const LIMIT: Duration = Duration::from_secs(120);
+const LIMIT: Duration = Duration::from_mins(2);
 
 /// Delay between retries.
 const PAUSE: Duration = Duration::from_millis(200);

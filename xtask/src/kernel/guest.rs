@@ -15,7 +15,7 @@ use super::report::Report;
 
 /// A guest without output for this long counts as hung. Every test prints a line when it ends, but
 /// emulation is ten to twenty times slower than native code.
-const OUTPUT_TIMEOUT: Duration = Duration::from_secs(600);
+const OUTPUT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A kernel panic reboots at once, which `-no-reboot` turns into an exit.
 const KERNEL_ARGUMENTS: &str = "console=ttyS0 panic=-1 quiet mitigations=off root=/dev/nvme0n1 rw";

@@ -17,10 +17,10 @@ pub(crate) const DEPLOYMENT: &str = "shop";
 pub(crate) const GROUP: &str = "shop/db";
 
 /// The example's `standby.after`.
-pub(crate) const AFTER: Duration = Duration::from_secs(60);
+pub(crate) const AFTER: Duration = Duration::from_mins(1);
 
 /// Timeout for each state that the cluster reaches by itself.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(3);
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

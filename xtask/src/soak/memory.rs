@@ -31,7 +31,7 @@ const MIN_APPLIES: u64 = 2_000;
 
 const AUDIT_EVENTS_MAX: usize = 10_000;
 /// The state keeps each reply for this long, to deduplicate retries.
-const REPLY_WINDOW: Duration = Duration::from_secs(600);
+const REPLY_WINDOW: Duration = Duration::from_mins(10);
 /// Estimated size of an audit event or a reply, including its share of the snapshot buffers.
 const RECORD_BYTES: f64 = 1_500.0;
 /// Unexplained growth up to this many MB counts as allocator noise.

@@ -28,7 +28,7 @@ use tokio::sync::watch;
 /// Calls that wait for the thread. The core has a few dozen in flight.
 const QUEUED_MAX: usize = 1_024;
 /// Timeout of one call, including all of its requests.
-const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout of one name check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Cache lifetime of a CA's CAA identities, in milliseconds.

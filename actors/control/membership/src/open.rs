@@ -147,6 +147,7 @@ mod tests {
     use super::*;
     use crate::{create_cluster, join, rejoin};
     use jaco_endpoints::view::JoinRequest;
+    use std::assert_matches;
 
     const PEERS: &str =
         r#"[{"node":"a","raft_id":1,"address":""},{"node":"b","raft_id":2,"address":""}]"#;
@@ -237,7 +238,7 @@ mod tests {
         let data_dir = dir.path().join("data");
         let standalone = standalone_host(&data_dir).unwrap();
         let host = Host { opens_ports: true, ..standalone.clone() };
-        assert!(matches!(open(&host), Ok(Found::Nothing)));
+        assert_matches!(open(&host), Ok(Found::Nothing));
         let before = create_cluster(&standalone, None, &[].into()).unwrap().0.1.snapshot;
 
         std::fs::write(data_dir.join("raft/log.redb"), "torn").unwrap();
@@ -245,7 +246,7 @@ mod tests {
         let Ok(Found::Unusable(fault)) = open(&host) else { panic!("no advice") };
         assert!(fault.message.contains("restores the state of"), "{fault}");
         assert_eq!(rejoin(&host, false).await.unwrap().0.1.snapshot, before);
-        assert!(matches!(open(&host), Ok(Found::Member(_))));
+        assert_matches!(open(&host), Ok(Found::Member(_)));
 
         // A node that had peers must rejoin through them.
         std::fs::write(data_dir.join("node/peers.json"), PEERS).unwrap();
@@ -255,6 +256,6 @@ mod tests {
         assert!(is_single_node(&host));
         host.node_dir().fence(&Fence::OldCopy("9".into()));
         assert!(!is_single_node(&host));
-        assert!(matches!(open(&host), Ok(Found::Fenced(_))));
+        assert_matches!(open(&host), Ok(Found::Fenced(_)));
     }
 }

@@ -172,6 +172,7 @@ fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Er
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     use jaco_model::{ClusterId, NodeId, WallMs};
 
@@ -242,7 +243,7 @@ mod tests {
         let other = issue(&ca);
         let dir = tempfile::tempdir().unwrap();
         let mixed = NodeFiles { key: other.key, ..one };
-        assert!(matches!(mixed.write(dir.path()), Err(Error::Pki(jaco_pki::Error::Key { .. }))));
+        assert_matches!(mixed.write(dir.path()), Err(Error::Pki(jaco_pki::Error::Key { .. })));
         assert_eq!(NodeFiles::read(dir.path()).unwrap(), None);
     }
 

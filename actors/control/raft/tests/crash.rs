@@ -4,6 +4,7 @@
 mod recovery;
 mod support;
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use jaco_raft::{Disk, Error, Store};
@@ -141,7 +142,7 @@ fn a_stopped_store_refuses_everything() {
     .unwrap();
     disk.set_fault(InjectedError::Sync(disk.n_syncs()));
     assert!(store.persist(&scenario.batches[0]).is_err());
-    assert!(matches!(store.persist(&scenario.batches[0]), Err(Error::Stopped)));
+    assert_matches!(store.persist(&scenario.batches[0]), Err(Error::Stopped));
 }
 
 #[test]
@@ -171,7 +172,7 @@ fn only_one_process_opens_the_store() {
     scenario.run(&disk).1.unwrap();
     let first = Store::open(Arc::new(disk.clone()), &data_dir()).unwrap().unwrap();
     let second = Store::open(Arc::new(disk.clone()), &data_dir());
-    assert!(matches!(second, Err(Error::Locked { .. })));
+    assert_matches!(second, Err(Error::Locked { .. }));
     drop(first);
     assert!(Store::open(Arc::new(disk), &data_dir()).unwrap().is_some());
 }

@@ -173,6 +173,7 @@ fn find_obstacles(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
     use std::net::{SocketAddr, TcpListener};
 
     const TCP: ListenKind = ListenKind::Port(Protocol::Tcp);
@@ -208,7 +209,7 @@ mod tests {
             assert_eq!(sources.status(Listener::Https, &obstacles), ListenerStatus::Absent);
             sources.status(Listener::Http, &obstacles)
         };
-        assert!(matches!(status("0.0.0.0:80", "[::]:80"), ListenerStatus::PartlyOpen(_)));
-        assert!(matches!(status("[::]:80", "0.0.0.0:80"), ListenerStatus::Closed(_)));
+        assert_matches!(status("0.0.0.0:80", "[::]:80"), ListenerStatus::PartlyOpen(_));
+        assert_matches!(status("[::]:80", "0.0.0.0:80"), ListenerStatus::Closed(_));
     }
 }

@@ -306,6 +306,7 @@ fn fault(error: &LogError) -> Fault {
 mod tests {
     use super::*;
     use jaco_peers::rpc::Payload;
+    use std::assert_matches;
 
     const REQUEST: &str = concat!(
         r#"{"instance":{"id":"shop-web-0.g7","deployment":"shop","service":"web","slot":{"index":0},"#,
@@ -356,12 +357,12 @@ mod tests {
             let received = |entry: LogEntry| LogEntry::decode(entry.encode()).unwrap();
             sent.map(move |entry| entry.map(received)).collect::<Vec<_>>()
         };
-        assert!(matches!(
+        assert_matches!(
             read(true).await[..],
             [Ok(LogEntry::Missing(_)), Ok(LogEntry::Line { .. })]
-        ));
+        );
         let older = read(false).await;
-        assert!(matches!(&older[..], [Ok(_), Err(fault)] if fault.message.contains("damaged")));
+        assert_matches!(&older[..], [Ok(_), Err(fault)] if fault.message.contains("damaged"));
     }
 
     pub(super) fn instance() -> Instance {

@@ -17,13 +17,13 @@ use tokio::fs::{self, File};
 use tokio::io::{self, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::time::timeout;
 
-const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
-const FETCH_TIMEOUT: Duration = Duration::from_secs(600);
+const HEAD_TIMEOUT: Duration = Duration::from_mins(1);
+const FETCH_TIMEOUT: Duration = Duration::from_mins(10);
 
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// A server sends keepalives while it compresses, but a proxy in front of it may buffer them.
-const PACKING_SILENCE_MAX: Duration = Duration::from_secs(300);
+const PACKING_SILENCE_MAX: Duration = Duration::from_mins(5);
 
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
 

@@ -24,7 +24,7 @@ pub(crate) const EXIT_DRIVER: u8 = 74;
 /// The first and the longest wait before a restart.
 const RESTART_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 /// Time without a failure after which the back-off starts over.
-const STABLE_AFTER: Duration = Duration::from_secs(60);
+const STABLE_AFTER: Duration = Duration::from_mins(1);
 /// Time in which an event loop must respond to a health check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 

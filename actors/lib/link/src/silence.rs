@@ -7,7 +7,7 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::timeout;
 
 /// The silence after which a client counts as lost.
-pub const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(60);
+pub const CLIENT_SILENCE_MAX: Duration = Duration::from_mins(1);
 
 const PING_EVERY: Duration = Duration::from_secs(2);
 

@@ -77,6 +77,7 @@ mod tests {
     use futures_util::stream;
     use rtnetlink::packet_core::NetlinkHeader;
     use rtnetlink::sys::SocketAddr;
+    use std::assert_matches;
     use std::cell::Cell;
 
     /// Returns the outcome if so many dumps are interrupted. An entry is the number of its dump.
@@ -94,7 +95,7 @@ mod tests {
     async fn only_the_entries_of_a_whole_dump_count() {
         assert_eq!(after_interruptions(0).await.unwrap(), [1]);
         assert_eq!(after_interruptions(ATTEMPTS_MAX - 1).await.unwrap(), [ATTEMPTS_MAX]);
-        assert!(matches!(after_interruptions(ATTEMPTS_MAX).await, Err(Error::IncompleteDump)));
+        assert_matches!(after_interruptions(ATTEMPTS_MAX).await, Err(Error::IncompleteDump));
     }
 
     #[tokio::test]

@@ -24,7 +24,7 @@ const DAY: u64 = 86_400;
 const ROOT_LIFETIME: Duration = Duration::from_secs(3_652 * DAY);
 
 /// Certificates are backdated by this much, to tolerate nodes with slow clocks.
-const BACKDATE: Duration = Duration::from_secs(3_600);
+const BACKDATE: Duration = Duration::from_hours(1);
 
 /// Start of the year 9000 in Unix seconds. X.509 times have four-digit years.
 const SECONDS_MAX: u64 = 221_845_392_000;

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_model::{ClusterId, NodeId, WallMs};
@@ -139,7 +140,7 @@ fn other_kinds_of_keys_are_rejected() {
         let key = KeyPair::generate_for(algorithm).unwrap();
         let csr = CertificateParams::default().serialize_request(&key).unwrap();
         let refused = sign(&ca, csr.der());
-        assert!(matches!(refused, Err(jaco_pki::Error::Request { .. })), "{refused:?}");
+        assert_matches!(refused, Err(jaco_pki::Error::Request { .. }));
     }
 }
 

@@ -27,7 +27,7 @@ const UPLOADS_MAX: usize = 2;
 const MANIFEST_MAX: u64 = 4 << 20;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest pause within a body.
-const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_mins(2);
 /// All uploads have one location, because each arrives in one request.
 const UPLOAD: &str = "Location: /v2/jaco/blobs/uploads/1\r\nDocker-Upload-Uuid: 1\r\n";
 

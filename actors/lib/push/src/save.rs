@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// The longest pause of the engine, which copies the whole image before it sends the first byte.
-const STALL_TIMEOUT: Duration = Duration::from_secs(1_800);
+const STALL_TIMEOUT: Duration = Duration::from_mins(30);
 const LISTING_MAX: u64 = 1 << 20;
 
 /// Returns the output of `docker save`.

@@ -35,13 +35,13 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The same for a large upload, whose last bytes are still in buffers when they count as sent.
-const LARGE_TIMEOUT: Duration = Duration::from_secs(60);
+const LARGE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An upload of this size costs much more than a question about it.
 const LARGE_BYTES: usize = 64 << 10;
 
 /// The life of a signature, which also covers a clock that is behind.
-const SIGNED_FOR: Duration = Duration::from_secs(60 * 60);
+const SIGNED_FOR: Duration = Duration::from_hours(1);
 
 const CONTENT_MD5: &str = "content-md5";
 

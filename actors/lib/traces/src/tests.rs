@@ -107,7 +107,7 @@ fn the_configured_share_is_sampled() {
 #[test]
 fn a_flush_does_not_wait_for_a_failing_collector() {
     let tracer = Tracer::new(1.0, 1);
-    let forever = Duration::from_secs(3_600);
+    let forever = Duration::from_hours(1);
     assert_eq!(tracer.flush(forever), Ok(()));
     drop(tracer.span(SpanType::Commit, "", None));
     assert_eq!(tracer.flush(Duration::ZERO), Err("no response within 0 ms".to_owned()));

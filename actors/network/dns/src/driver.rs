@@ -302,6 +302,7 @@ impl Responder {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn a_full_queue_fails_a_listen_and_still_takes_an_unlisten() {
@@ -314,8 +315,8 @@ mod tests {
         }
         handle.run(Effect::Unlisten { gateway });
         let delivered: Vec<_> = delivered.try_iter().collect();
-        assert!(matches!(delivered[..], [Input::Listening { op: OpId(2), result: Err(_) }]));
-        assert!(matches!(inbox.try_recv(), Ok(Command::Listen { op: OpId(1), .. })));
-        assert!(matches!(inbox.try_recv(), Ok(Command::Unlisten { .. })));
+        assert_matches!(delivered[..], [Input::Listening { op: OpId(2), result: Err(_) }]);
+        assert_matches!(inbox.try_recv(), Ok(Command::Listen { op: OpId(1), .. }));
+        assert_matches!(inbox.try_recv(), Ok(Command::Unlisten { .. }));
     }
 }

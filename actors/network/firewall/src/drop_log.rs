@@ -8,7 +8,7 @@ use jaco_kit::task;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_mins(1);
 
 type Counters = BTreeMap<String, DropCounter>;
 

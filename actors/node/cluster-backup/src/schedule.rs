@@ -41,7 +41,7 @@ pub(crate) const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// A failed backup is repeated after this time, unless the schedule is earlier.
 const RETRY_MS: u64 = 10 * 60 * 1_000;
 
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(6 * 60 * 60);
+const COMMAND_TIMEOUT: Duration = Duration::from_hours(6);
 
 impl Backups {
     /// Returns the state of this node's schedule, which is newer than the replicated one.

@@ -36,7 +36,7 @@ pub(crate) struct Keep {
 
 impl Call for Keep {
     const METHOD: Method = Method::Content;
-    const TIMEOUT: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_mins(1);
     type Reply = IsComplete;
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct FetchChunks {
 
 impl Call for FetchChunks {
     const METHOD: Method = Method::Content;
-    const TIMEOUT: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_mins(1);
     type Reply = ();
 }
 

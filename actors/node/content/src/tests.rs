@@ -14,6 +14,7 @@ use jaco_peers::rpc::{Handlers, Method, Rpc};
 use jaco_peers::transport::{ByteStream, CallError, CallResult, Transport};
 use jaco_queries::is_data_key_exposed;
 use jaco_state::State;
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -427,7 +428,7 @@ async fn joining_chunks_counts_as_their_use() {
     let id = world.upload("a", b"one").await;
     let store = world.store("a");
     let disk = store.disk().await.unwrap();
-    let day = Duration::from_secs(86_400);
+    let day = Duration::from_hours(24);
     disk.backdate(&id, 2 * day);
     store.join_chunks(&ChunkOwner::default(), vec![jaco_archive::chunk_id(b"one")]).await.unwrap();
     // A collection that has begun before the join does not see the index.
@@ -452,7 +453,7 @@ async fn a_chunk_is_missing_unless_some_node_has_it_intact_from_the_same_owner()
     let content = b.join_chunks(&own, ids[..1].to_vec()).await.unwrap();
     for id in [&ids[0], &content, &b.disk().await.unwrap().index(&content).unwrap()[0]] {
         let joined = b.join_chunks(&other, vec![id.clone()]).await;
-        assert!(matches!(joined, Err(Error::Missing(missing)) if missing == *id));
+        assert_matches!(joined, Err(Error::Missing(missing)) if missing == *id);
     }
 
     assert_eq!(world.upload("a", b"one").await, content);
@@ -468,7 +469,7 @@ async fn a_damaged_copy_is_replaced_and_a_missing_second_copy_is_an_error() {
     std::fs::write(world.chunk_path("a", &id), [0; 60]).unwrap();
     assert!(store.read(id.clone(), 99).await.is_err());
     assert_eq!(store.read(id.clone(), 99).await.unwrap(), b"hush");
-    assert!(matches!(store.read("../../keys/seal.key".into(), 99).await, Err(Error::Missing(_))));
+    assert_matches!(store.read("../../keys/seal.key".into(), 99).await, Err(Error::Missing(_)));
     world.stores.lock().unwrap().remove(&NodeId::from("b"));
     assert!(store.replicate(&id).await.is_err());
     world.lose("b");
@@ -611,7 +612,7 @@ async fn a_new_seal_key_is_enrolled_only_while_another_member_opens_the_data_key
         world.restart(name)
     });
     for store in &stores {
-        assert!(matches!(store.read(id.clone(), 99).await, Err(Error::SealKey { .. })));
+        assert_matches!(store.read(id.clone(), 99).await, Err(Error::SealKey { .. }));
     }
     std::fs::write(world.seal_key("b"), key).unwrap();
     assert!(stores[0].reset_keys().await.is_err(), "b has the keys");
@@ -630,7 +631,7 @@ async fn keys_are_reset_only_when_no_member_can_have_them() {
     std::fs::remove_file(world.seal_key("b")).unwrap();
     world.restart("b");
     store.reset_keys().await.unwrap();
-    assert!(matches!(store.read(id, 99).await, Err(Error::Missing(_))));
+    assert_matches!(store.read(id, 99).await, Err(Error::Missing(_)));
     let id = world.upload("a", b"new").await;
     assert_eq!(world.store("b").read(id, 99).await.unwrap(), b"new");
 }
@@ -722,7 +723,7 @@ async fn keys_are_not_reset_while_a_seal_key_is_unreadable() {
     let error = without_key.reset_keys().await.unwrap_err();
     assert_eq!(error.to_string(), "b may have the data keys, and cannot read them");
     let error = with_unreadable_key.check_keys_lost().await.unwrap_err();
-    assert!(matches!(error, Error::SealKey { is_lost: false, .. }), "{error}");
+    assert_matches!(error, Error::SealKey { is_lost: false, .. });
 }
 
 /// Returns a node with a written file of `shop` and one of `shop-two`, and the path of the first.

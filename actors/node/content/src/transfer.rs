@@ -24,7 +24,7 @@ const WRITES_AT_ONCE: usize = 8;
 /// Chunks that tell how much of some content a peer has. Smaller content is not worth the question.
 const SAMPLE: usize = 32;
 /// Allows for the largest chunk on a slow link.
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);
+const CHUNK_TIMEOUT: Duration = Duration::from_mins(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Store {

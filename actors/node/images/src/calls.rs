@@ -30,7 +30,7 @@ pub(crate) struct Export {
 
 impl Call for Export {
     const METHOD: Method = Method::Images;
-    const TIMEOUT: Duration = Duration::from_secs(1_800);
+    const TIMEOUT: Duration = Duration::from_mins(30);
     type Reply = ContentId;
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Compare {
 
 impl Call for Compare {
     const METHOD: Method = Method::Images;
-    const TIMEOUT: Duration = Duration::from_secs(600);
+    const TIMEOUT: Duration = Duration::from_mins(10);
     type Reply = bool;
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tar::{Builder, EntryType, Header};
 
 /// The engine answers an upload after its last byte, so the caller limits the time.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3_600);
+const UPLOAD_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 /// Bits of Go's `fs.FileMode`.
 const MODE_DIRECTORY: u32 = 1 << 31;
 const MODE_LINK: u32 = 1 << 27;

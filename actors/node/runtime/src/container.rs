@@ -32,7 +32,7 @@ use std::time::Duration;
 /// Maximum number of concurrent inspections during an observation.
 const INSPECTIONS: usize = 8;
 /// Added to the grace period to get the timeout of a stop request.
-const STOP_MARGIN: Duration = Duration::from_secs(60);
+const STOP_MARGIN: Duration = Duration::from_mins(1);
 
 impl Engine {
     /// All containers with this cluster's label, in the order of their ids.

@@ -22,7 +22,7 @@ use std::time::{Duration, UNIX_EPOCH};
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the response headers of a mutating request. A create may copy image files into a
 /// volume, and a removal may wait for unmounts.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
+const COMMAND_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A version of the engine's API, such as `1.41`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

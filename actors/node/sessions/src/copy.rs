@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 /// The longest pause of a client in the middle of an archive. The engine locks the container during
 /// a copy, so that health checks, commands and new readers of its log wait.
-const STALL_MAX: Duration = Duration::from_secs(60);
+const STALL_MAX: Duration = Duration::from_mins(1);
 /// Pieces of an archive that wait for the engine.
 const QUEUED_PIECES: usize = 4;
 

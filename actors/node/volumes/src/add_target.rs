@@ -26,7 +26,7 @@ pub(crate) struct ProbeTarget {
 
 impl Call for ProbeTarget {
     const METHOD: Method = Method::ProbeTarget;
-    const TIMEOUT: Duration = Duration::from_secs(180);
+    const TIMEOUT: Duration = Duration::from_mins(3);
     type Reply = ();
 }
 

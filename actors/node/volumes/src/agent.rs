@@ -25,7 +25,7 @@ use tokio::time::timeout;
 /// The path of the socket in the container.
 const SOCKET: &str = "/agent.sock";
 /// The time in which a started agent must ask for its task.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+const CONNECT_TIMEOUT: Duration = Duration::from_mins(2);
 /// The time in which the engine must tell why an agent has ended.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The bytes of the files that one agent moves to and from its target at a time.
@@ -408,6 +408,7 @@ fn memory_hint(code: ErrorCode) -> String {
 mod tests {
     use super::*;
     use futures_util::future::{BoxFuture, pending};
+    use std::assert_matches;
 
     /// A target that never answers.
     struct Away;
@@ -440,7 +441,7 @@ mod tests {
             pauser.receive::<Reply>().await.unwrap().0
         };
         tokio::select! {
-            reply = agent => assert!(matches!(reply, Ok(Answer::Done))),
+            reply = agent => assert_matches!(reply, Ok(Answer::Done)),
             _ = serve(first, Some(&Away), &room, &Obliging) => panic!("the connection has closed"),
             _ = serve(second, Some(&Away), &room, &Obliging) => panic!("the connection has closed"),
         }

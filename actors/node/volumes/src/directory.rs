@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 /// The longest time for one request, with its wait for room. A share that hangs never answers.
-const TIMEOUT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The requests that wait before the relay, and those that wait after it for room in the window.
 /// Further callers wait with their own.

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 /// The longest wait before a change of copies is tried again.
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+const RETRY_DELAY_MAX: Duration = Duration::from_mins(1);
 
 impl Volumes {
     /// Runs for the life of the daemon. While there is no work, only a new state wakes it.

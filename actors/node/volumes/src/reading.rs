@@ -20,7 +20,7 @@ use tokio::sync::{SemaphorePermit, mpsc};
 /// The lists and exports that a node serves at a time.
 pub(crate) const READERS_MAX: usize = 6;
 /// The time for which a further one waits.
-const ADMIT_TIMEOUT: Duration = Duration::from_secs(60);
+const ADMIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 impl Volumes {
     /// Returns the backups of each group, or the reason why they were not read within `limit`.

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The wait for this node's state after the leader has applied a report.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
+const APPLY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time for which a reader waits to report damage. The next backup finds its note in any case.
 const DAMAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The least time between two reports of waits, so that a server that comes and goes cannot fill the

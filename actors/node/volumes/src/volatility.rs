@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 /// A new container is examined after this time, and then ever more rarely, because a program may
 /// start late or create its database at the first request.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
-const INTERVAL_MAX: Duration = Duration::from_secs(300);
+const INTERVAL_MAX: Duration = Duration::from_mins(5);
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 const REDIS_NAMES: [&str; 2] = ["redis-server", "valkey-server"];
@@ -185,7 +185,8 @@ async fn lacks_append_only_file(
 
 /// Returns true if the command turns the snapshots off too, so that its user expects to keep nothing.
 fn is_only_cache(command: &[String]) -> bool {
-    let in_words = command.windows(2).any(|pair| pair[0] == "--save" && pair[1].is_empty());
+    let in_words =
+        command.array_windows().any(|[flag, value]| flag == "--save" && value.is_empty());
     let in_script =
         |script: &String| script.contains("--save ''") || script.contains(r#"--save """#);
     in_words || command.iter().any(in_script)

@@ -54,10 +54,7 @@ pub struct ClockSettings {
 
 impl Default for ClockSettings {
     fn default() -> ClockSettings {
-        ClockSettings {
-            synchronised: Duration::from_secs(10 * 60),
-            other: Duration::from_secs(24 * 60 * 60),
-        }
+        ClockSettings { synchronised: Duration::from_mins(10), other: Duration::from_hours(24) }
     }
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A voter that is down for this long is replaced.
-const VOTER_REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);
+const VOTER_REPLACE_AFTER: Duration = Duration::from_mins(5);
 
 /// A node that has not reported this long after its join, in cluster time, is removed. A join can
 /// be retried for the same period.

@@ -14,7 +14,7 @@ const FAILURES_MIN: u32 = 3;
 const SAME_FAILURE_WITHIN: Duration = Duration::from_secs(10);
 
 /// The time without a failure that ends a series.
-const FORGET_AFTER: Duration = Duration::from_secs(300);
+const FORGET_AFTER: Duration = Duration::from_mins(5);
 
 /// The present series of failures.
 #[derive(Debug, Default)]

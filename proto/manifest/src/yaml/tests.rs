@@ -4,6 +4,7 @@ use super::*;
 use crate::emit::emit;
 use crate::node::Value;
 use proptest::prelude::*;
+use std::assert_matches;
 
 /// Parses and re-emits the document, or returns the error text.
 fn check(text: &str) -> String {
@@ -221,5 +222,5 @@ fn no_truncation_makes_it_panic() {
     for end in 0..VALID.len() {
         let _ = parse(&VALID.as_bytes()[..end], FileId(0));
     }
-    assert!(matches!(parse(VALID.as_bytes(), FileId(0)).unwrap().root.value, Value::Map(_)));
+    assert_matches!(parse(VALID.as_bytes(), FileId(0)).unwrap().root.value, Value::Map(_));
 }

@@ -3,6 +3,7 @@
 use crate::support::{PROJECT, compile_for, load_project};
 use jaco_manifest::{ClusterContext, MemFiles, Outcome};
 use jaco_model::spec::{Mount, MountKind};
+use std::assert_matches;
 
 fn compile(volumes: &str, cluster: ClusterContext<'_>) -> Outcome {
     let mut files = MemFiles::default();
@@ -126,8 +127,8 @@ fn a_data_file_has_one_writer_and_is_never_recreated() {
         .unwrap()
         .1;
     assert_eq!(service.update.order, jaco_model::spec::UpdateOrder::StopFirst);
-    assert!(matches!(
+    assert_matches!(
         service.container.mounts[0].kind,
         MountKind::Bind { create_host_path: false, .. }
-    ));
+    );
 }

@@ -3,6 +3,7 @@
 use crate::daemon::{TestDaemon, receive, repository, send};
 use jaco_model::Fault;
 use jaco_wire::agent::{Answer, Reply, Request, StoreRequest, Task};
+use std::assert_matches;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::thread::{self, JoinHandle};
 
@@ -14,7 +15,7 @@ fn start(
     let (socket, listener) = daemon.listen();
     let agent = thread::spawn(move || jaco_agent::perform(&socket));
     let (first, _) = listener.accept().expect("the agent connects");
-    assert!(matches!(receive(&first), Some((Request::Task, _))));
+    assert_matches!(receive(&first), Some((Request::Task, _)));
     send(&first, &Reply::Ok(Answer::Task(Box::new(task))), &[]);
     (agent, listener, first)
 }
@@ -24,7 +25,7 @@ fn an_agent_ends_with_its_first_connection_even_while_it_waits_on_another() {
     let daemon = TestDaemon::new();
     let (agent, listener, first) = start(&daemon, Task::List(repository(false)));
     let (second, _) = listener.accept().unwrap();
-    assert!(matches!(receive(&second), Some((Request::Store(_), _))));
+    assert_matches!(receive(&second), Some((Request::Store(_), _)));
     drop(first);
     agent.join().unwrap().unwrap_err();
 }
@@ -35,7 +36,7 @@ fn a_result_may_be_answered_with_a_further_task() {
     let measure = || Task::Measure(Vec::new());
     let (agent, _listener, first) = start(&daemon, measure());
     for answer in [Answer::Task(Box::new(measure())), Answer::Done] {
-        assert!(matches!(receive(&first), Some((Request::Finish(result), _)) if result.is_ok()));
+        assert_matches!(receive(&first), Some((Request::Finish(result), _)) if result.is_ok());
         send(&first, &Reply::Ok(answer), &[]);
     }
     agent.join().unwrap().unwrap();
@@ -48,7 +49,7 @@ fn a_directory_is_served_on_each_connection_also_after_a_fault() {
     let (agent, listener, first) = start(&daemon, task);
     let [reader, writer] = [(); 2].map(|()| listener.accept().unwrap().0);
     for connection in [&reader, &writer] {
-        assert!(matches!(receive(connection), Some((Request::Serve, _))));
+        assert_matches!(receive(connection), Some((Request::Serve, _)));
     }
     let call = |stream, request: StoreRequest, payload: &[u8]| {
         send(stream, &request, payload);

@@ -8,6 +8,7 @@ use jaco_postgres::files::RUN_FLAG;
 use jaco_wal::protocol::position_text;
 use jaco_wal::sync_setting::{self, STANDBY_NAMES};
 use jaco_wire::agent::{WalReceiverNews, WalReceiverObstacle, WalReceiverOrder, WalReceiverTask};
+use std::assert_matches;
 use std::fs;
 use std::process::Command;
 use trial::{Trial, WAITING, succeeds, until};
@@ -66,9 +67,7 @@ fn a_busy_checkpointer_delays_the_proof_but_no_release() {
     succeeds(trial.commit());
     let unprotected = wal_receiver.check().written;
     drop(checkpointer);
-    assert!(
-        matches!(proof.next(), Ok(WalReceiverNews::Proved(position)) if position >= unprotected)
-    );
+    assert_matches!(proof.next(), Ok(WalReceiverNews::Proved(position)) if position >= unprotected);
 
     let client = trial.waiting_commit();
     let checkpointer = trial.suspend_checkpointer();
@@ -391,7 +390,7 @@ fn a_backup_does_not_keep_its_database_from_being_dropped() {
     dropdb.args(["-U", "test", "postgres", "-h"]).arg(&trial.server.data);
     succeeds(dropdb.spawn().unwrap());
     backup.send(WalReceiverOrder::EndBackup);
-    assert!(matches!(backup.next(), Err(WalReceiverObstacle::Failed(_))));
+    assert_matches!(backup.next(), Err(WalReceiverObstacle::Failed(_)));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::connect::access::Target;
 use crate::wait::{Pace, Waiter};
 use jaco_endpoints::view::ContentRequest;
 use jaco_endpoints::{AddContent, GetHealth, RaiseLevel};
+use std::assert_matches;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::mpsc::{Receiver, channel};
@@ -164,7 +165,7 @@ fn ctrl_c_between_two_waits_ends_the_second() {
     client.block_on(tokio::task::yield_now());
     let waiter = Waiter::new(Pace::every_ms(1), jaco_model::Millis::secs(10));
     let second = waiter.until(&client, || Ok(None::<()>));
-    assert!(matches!(second, Err(Failure::Silent(130))), "{second:?}");
+    assert_matches!(second, Err(Failure::Silent(130)));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// After this time, the order of the context applies again.
-const KEPT_FOR: Duration = Duration::from_secs(3_600);
+const KEPT_FOR: Duration = Duration::from_hours(1);
 
 /// Returns the index of the server that has recently stood in for another.
 pub(crate) fn recall(target: &Target) -> Option<usize> {

@@ -4,7 +4,7 @@ use super::*;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const WHOLE: &str = "200 OK\r\nContent-Length: 4\r\n\r\nabcd";
 const CUT: &str = "200 OK\r\nContent-Length: 4\r\n\r\nab";
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// A pipe gets the amounts after the first interval, and then after one that doubles up to the second.
-const AMOUNT_INTERVALS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
+const AMOUNT_INTERVALS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_mins(5));
 
 /// The place where the progress of one move is shown.
 #[derive(Debug)]

@@ -26,7 +26,7 @@ const BATCH: u32 = 8;
 const TRY_FOR: Duration = Duration::from_secs(20);
 
 /// The least number of acknowledged writes, and the time that they may take.
-const ENOUGH: (usize, Duration) = (50, Duration::from_secs(120));
+const ENOUGH: (usize, Duration) = (50, Duration::from_mins(2));
 
 /// Pause after each attempt.
 const PAUSE: Duration = Duration::from_millis(20);

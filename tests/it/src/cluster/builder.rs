@@ -21,7 +21,7 @@ use crate::run::Run;
 pub const ALL: [usize; 3] = [0, 1, 2];
 
 /// Timeout for members to converge. Elections and failure detection take seconds.
-const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
+const CONVERGE_TIMEOUT: Duration = Duration::from_mins(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -31,7 +31,7 @@ const LIFE_MS_MAX: u64 = 900;
 /// Timeout for the deployment to settle after the last kill.
 const SETTLE_TIMEOUT: &str = "120s";
 /// Timeout for replaced containers to drain and be removed.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+const DRAIN_TIMEOUT: Duration = Duration::from_mins(1);
 /// Poll interval, and the unit of the user's pause between changes.
 const PAUSE: Duration = Duration::from_millis(20);
 

@@ -19,10 +19,10 @@ use crate::run::Run;
 /// The image that every test service runs.
 pub const IMAGE: &str = "jaco-probe:dev";
 
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Timeout for a removed node to stop its containers and exit.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Timeout for stopped proxies to exit. A proxy without a daemon retires after 30 s.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(15);

@@ -18,7 +18,7 @@ use crate::cluster::builder::jaco_binary;
 use crate::data::moves;
 
 /// Timeout for an agent to connect, also from an emulated guest, and for its next request.
-pub const TIMEOUT: Duration = Duration::from_secs(300);
+pub const TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The socket of one agent. Dropping it kills an agent that it has started.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use crate::repeat_during;
 use crate::run::Run;
 
 /// Timeout for a server to start, recover and accept rows.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 const INTERVAL: Duration = Duration::from_millis(50);
 

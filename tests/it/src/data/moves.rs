@@ -16,7 +16,7 @@ use crate::pause::pause;
 use crate::{Cluster, repeat_during};
 
 /// Timeout for a phase to begin, and for a small move to end.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The name that a test gives a volume of its own, which the cluster does not list.
 pub const EXTERNAL_VOLUME: &str = "books";

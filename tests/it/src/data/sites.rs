@@ -25,10 +25,10 @@ pub const DEPLOYMENT: &str = "site";
 pub const NODES: [usize; 3] = [0, 1, 2];
 
 /// The `after` of [`standby_keys`].
-pub const AFTER: Duration = Duration::from_secs(60);
+pub const AFTER: Duration = Duration::from_mins(1);
 
 /// Timeout for each state that the cluster reaches by itself.
-pub const TIMEOUT: Duration = Duration::from_secs(300);
+pub const TIMEOUT: Duration = Duration::from_mins(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -12,7 +12,7 @@ use crate::json_checks::{list, only};
 use crate::pause::now;
 
 /// Timeout for a small standby to be filled or promoted. It outlasts the shortest `after`.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_mins(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -33,7 +33,7 @@ pub const THIRD: usize = 2;
 pub const NODES: [usize; 3] = [PRIMARY, HOLDER, THIRD];
 
 /// Timeout for a group to enter sync, also after it has left several times for slowness.
-const ENTRY_TIMEOUT: Duration = Duration::from_secs(240);
+const ENTRY_TIMEOUT: Duration = Duration::from_mins(4);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

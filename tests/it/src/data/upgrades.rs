@@ -15,7 +15,7 @@ use crate::data::sites::describe;
 use crate::{Cluster, Container, Node, Run, quick_update};
 
 /// Timeout for a server to answer, also after the loss of its host.
-pub const TIMEOUT: Duration = Duration::from_secs(180);
+pub const TIMEOUT: Duration = Duration::from_mins(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

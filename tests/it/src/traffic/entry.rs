@@ -19,7 +19,7 @@ use crate::deploy::stack::{Stack, probe};
 use crate::pause::now;
 
 /// Timeout for the entry to settle.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Timeout of a request that must not fail, also on a busy machine.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -16,7 +16,7 @@ use crate::traffic::leak_watch::{LeakReport, LeakWatch};
 use crate::traffic::reachability::{TCP_PORT, TrialCounts, UDP_PORT, check_matrix};
 use crate::traffic::topology::Topology;
 
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A cluster's topology and the results of the faults run so far.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use jaco_it::{Cluster, Run, Stack, jaco_binary, list, probe, with_cluster, with_
 use jaco_lab::{Laptop, Release, SUDO_USER, until, until_true};
 use serde_json::json;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const CONTEXTS: &str = "/root/.config/jaco/contexts.yaml";
 
 /// The user of `node-3`, who can log in on `node-1` and `node-2`.

@@ -10,7 +10,7 @@ use jaco_it::{Cluster, Node, Run, Stack, probe, unix_ms, with_cluster};
 use jaco_lab::{output, until};
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 #[test]
 fn tokens_work_and_end_on_every_node() -> Result<()> {

@@ -12,7 +12,7 @@ use jaco_lab::{output, until, until_true};
 use serde_json::json;
 
 /// Timeout for failure detection and rescheduling.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Returns (replica, container ID) for each container on a node.
 fn on(c: &Cluster, node: usize) -> Result<Vec<(String, String)>> {

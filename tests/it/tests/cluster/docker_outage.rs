@@ -7,7 +7,7 @@ use jaco_it::{Cluster, Stack, checked, probe, with_cluster};
 use jaco_lab::until_true;
 use serde_json::json;
 
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 #[test]
 fn servers_return_and_one_shots_run_once() -> Result<()> {

@@ -9,7 +9,7 @@ use jaco_it::{Cluster, Node, Run, probe, row_of, with_cluster};
 use jaco_lab::{ChildGuard, until, until_true};
 use serde_json::json;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Clients of each kind of stream.
 const FOLLOWERS: usize = 10;

@@ -13,7 +13,7 @@ use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 /// Timeout for a lost node to be marked down.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Repetitions of the race for one token.
 const RACES: usize = 3;

@@ -16,7 +16,7 @@ use jaco_it::{
 use jaco_lab::{FdStore, Server, until, until_true};
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Longer than the watchdog lets a singleton run without a renewal of its lease.
 const LEASE: Duration = Duration::from_secs(17);

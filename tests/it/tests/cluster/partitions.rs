@@ -8,7 +8,7 @@ use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
 /// Timeout for a node to detect a partition.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Duration of a one-way cut: several election timeouts.
 const CUT: Duration = Duration::from_secs(3);

@@ -12,7 +12,7 @@ use jaco_lab::until_true;
 use serde_json::json;
 
 /// Timeout for failure detection and rescheduling.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Delay between starting the engine and the daemon, in either order.
 const ALONE: Duration = Duration::from_secs(3);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 /// Observation period for an idle daemon, long enough to catch a timed pass or a late report.
 const IDLE: Duration = Duration::from_secs(5);
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Applies a deployment with two services and returns its containers.
 fn settled(c: &Node) -> Result<Vec<Container>> {

@@ -8,7 +8,7 @@ use jaco_it::{ALL, Cluster, Container, Stack, list, pause, probe, resident, row_
 use jaco_lab::until_true;
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 fn shop(color: &str, replicas: u32) -> Value {
     let web = json!({ "environment": { "COLOR": color }, "deploy": { "replicas": replicas } });

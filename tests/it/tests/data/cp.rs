@@ -9,7 +9,7 @@ use jaco_it::{Cluster, Node, Run, probe, with_cluster};
 use jaco_lab::{output, until, until_true};
 use serde_json::json;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The nodes of the command and of the replicas.
 const CLIENT: usize = 0;

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 /// The node on which docker compose creates the data.
 const HOME: usize = 1;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// Has room for the image of PostgreSQL and its data, and stays below the mark of `disk_pressure`.
 const DISK_BYTES: u64 = 600 << 20;
 

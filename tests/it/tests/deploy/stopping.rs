@@ -10,7 +10,7 @@ use jaco_it::{Cluster, Node, Run, Stack, list, only, probe, seldom_checked, with
 use jaco_lab::{ChildGuard, until, until_true};
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 #[test]
 fn a_project_stops_and_starts_while_its_events_are_followed() -> Result<()> {

@@ -9,7 +9,7 @@ use jaco_it::{Container, Node, Stack, probe, with_cluster};
 use jaco_lab::{ChildGuard, until};
 use serde_json::json;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A running `jaco up` process.
 struct Up {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Port 5001 wants a password, and answers 429 while the file `spent` exists. The engine takes port
 /// 5002 for another registry.

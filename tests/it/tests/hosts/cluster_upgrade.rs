@@ -12,7 +12,7 @@ use jaco_lab::{Lab, LabOptions, Release, until_true};
 use serde_json::{Value, json};
 
 const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Only the first node is named, so the others are found by their addresses.
 const UPGRADE: &str = "--server ssh://root@node-1 cluster upgrade";

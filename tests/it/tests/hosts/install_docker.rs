@@ -23,7 +23,7 @@ hook='echo >/run/locked; until grep -aqsx sleep.3. /proc/*/cmdline; do sleep 0.5
 apt-get update -o "APT::Update::Pre-Invoke::=$hook" >/dev/null 2>&1 &
 cat /run/locked"#;
 
-const SET_UP_TIMEOUT: Duration = Duration::from_secs(600);
+const SET_UP_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Runs a script as root, which must succeed.
 fn shell(site: &Site<'_>, host: &str, script: &str) -> Result<String> {

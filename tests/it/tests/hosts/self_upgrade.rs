@@ -12,7 +12,7 @@ use serde_json::json;
 
 const CURRENT: &str = concat!("jaco-v", env!("CARGO_PKG_VERSION"), "-linux-amd64");
 const NEXT: &str = "jaco-v99.0.0-linux-amd64";
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Serves the working directory over TLS behind a redirect, and a proxy that leads there.
 const SERVER: &str = r#"

@@ -11,7 +11,7 @@ use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 /// Timeout for a rescheduled replica to serve.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Runs a command with a copy of `/etc` that holds a fake installation, and a `/run` that holds
 /// only the labs.

@@ -12,7 +12,7 @@ use jaco_lab::{Program, until, until_true};
 use jaco_model::work::{Disruption, Outcome, Report, WorkKind};
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// The probe with `sh` and `sleep`.
 const IMAGE: &str = "shell:1";
 const NEVER: &str = "0 0 29 2 *";

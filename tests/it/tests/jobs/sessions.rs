@@ -14,7 +14,7 @@ use std::time::Duration;
 /// The node of the database, and the host that is no node.
 const HOME: usize = 2;
 const LAPTOP: usize = 3;
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Runs `psql` in the container. The commands below are lines for a shell.
 const PSQL: &str = "jaco exec -u postgres db psql -Atq";
 

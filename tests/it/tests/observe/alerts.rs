@@ -14,7 +14,7 @@ use jaco_it::{ALL, Cluster, Stack, list, probe, with_cluster};
 use jaco_lab::{Server, output, receiver_packages, until, until_true};
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const SCRIPT: &str = "<script>alert(1)</script>";
 /// Part of every URL, header and password of the test.
 const SECRET: &str = "hush";

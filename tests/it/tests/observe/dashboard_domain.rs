@@ -12,7 +12,7 @@ use jaco_lab::{Browser as Chromium, Pebble, PebbleOptions, until, until_true};
 use serde_json::{Value, json};
 
 const DOMAIN: &str = "jaco.test";
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// curl as a browser: it trusts Pebble, and keeps its cookies.
 struct Browser(PathBuf);

@@ -14,7 +14,7 @@ use jaco_it::{
 use jaco_lab::{Browser, EngineRelease, Release, SmallDisk, Ui, until, until_true};
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const MB: u64 = 1_000_000;
 
 #[test]

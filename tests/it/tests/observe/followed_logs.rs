@@ -9,7 +9,7 @@ use jaco_it::{Cluster, Node, Stack, probe, with_cluster};
 use jaco_lab::{until, until_true};
 use serde_json::json;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// 2,000 logs in all. Those of one round are open together, which is within the limit for one peer.
 const ROUNDS: usize = 4;

@@ -11,7 +11,7 @@ use jaco_lab::{ChildGuard, until, until_true};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The replica that prints a greeting and then numbered lines.
 const WEB: &str = "shop-web-0";

@@ -10,7 +10,7 @@ use jaco_lab::{output, until, until_true};
 use serde_json::{Value, json};
 
 /// Timeout for a fault or its repair to be reported.
-const SEEN: Duration = Duration::from_secs(60);
+const SEEN: Duration = Duration::from_mins(1);
 
 fn stack(name: &str, replicas: u32) -> Result<Stack> {
     let environment = json!({ "PROBE_TCP_PORT": TCP_PORT.to_string() });

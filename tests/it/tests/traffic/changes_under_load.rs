@@ -17,7 +17,7 @@ use jaco_lab::{Host, until, until_true};
 use serde_json::{Value, json};
 
 /// Timeout for a change to take effect.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// At the rates in [`LOADS`] this duration gives more than 100,000 requests.
 const LONG: Requests<'_> = Requests { seconds: Some(200), ..Requests::STEADY };

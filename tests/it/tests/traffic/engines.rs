@@ -25,7 +25,7 @@ const DEPLOYMENTS: [&str; 2] = ["alpha", "beta"];
 
 /// A killed engine may restart with a container that is neither running nor exited. That is
 /// detected only when the container fails to become healthy, hence the long timeout.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Label that identifies the options with which a network was created.
 const REVISION: &str = "jaco.bridge_rev";

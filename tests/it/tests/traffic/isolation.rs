@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 const DEPLOYMENTS: [&str; 2] = ["alpha", "beta"];
 
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The most replies that a flow may miss and still count as uninterrupted.
 const MISSED_MAX: u64 = 50;

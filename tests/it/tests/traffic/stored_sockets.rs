@@ -14,7 +14,7 @@ use jaco_it::{Node, Run, Stack, jaco_binary, probe, with_cluster_of, with_node};
 use jaco_lab::{Daemon, FdStore, Release, until, until_true};
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A query for the address of `web`, as a format for printf(1).
 const QUERY: &str = r"id\1\0\0\1\0\0\0\0\0\0\3web\0\0\1\0\1";

@@ -14,7 +14,7 @@ use crate::run::{output, run};
 use crate::wait::until_every;
 
 /// Timeout for an application and its database to start.
-const START_TIMEOUT: Duration = Duration::from_secs(180);
+const START_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Runs `application_user.py` on a host.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use crate::run::{output, run};
 use crate::wait::until;
 
 /// Timeout of each wait.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A tmux server of its own with one window. Dropping it hangs up the terminal.
 #[derive(Debug)]

@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(900);
 
 /// Timeout for a site to work again. It outlasts the default `after` of a standby.
-const STEADY_TIMEOUT: Duration = Duration::from_secs(240);
+const STEADY_TIMEOUT: Duration = Duration::from_mins(4);
 
 /// A running client. Dropping it ends the client.
 #[derive(Debug)]

@@ -26,7 +26,7 @@ const BOOT: &str = include_str!("debian_server/boot.sh");
 /// A regular expression, because only Debian 13 and later have `docker-cli`.
 const DOCKER_PACKAGES: &str = "^docker(.io|-cli)$";
 
-const BOOT_TIMEOUT: Duration = Duration::from_secs(120);
+const BOOT_TIMEOUT: Duration = Duration::from_mins(2);
 
 impl Lab {
     /// Boots one server for each suite, named after it. They are not among [`Lab::hosts`].

@@ -23,7 +23,7 @@ use crate::until_true;
 use crate::wait::until;
 
 /// dockerd starts in under a second, but takes much longer on a machine busy with builds.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Timeout for dockerd to stop its containers.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 /// Timeout of one read or write. Stopping a container takes up to ten seconds.
-const IO_TIMEOUT: Duration = Duration::from_secs(60);
+const IO_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A client for the engine on one socket.
 #[derive(Debug, Clone)]

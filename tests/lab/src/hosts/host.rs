@@ -18,7 +18,7 @@ use crate::run::output;
 use crate::wait::until;
 
 /// Timeout for the pause of a container to end.
-const PAUSE_TIMEOUT: Duration = Duration::from_secs(120);
+const PAUSE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Network, mount and UTS namespaces with a Docker Engine in them.
 #[derive(Debug, Clone)]

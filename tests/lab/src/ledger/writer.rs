@@ -76,7 +76,8 @@ impl Commit {
     /// Returns the longest time between two of these commits, which is the downtime for the client.
     #[must_use]
     pub fn longest_gap(commits: &[Commit]) -> Duration {
-        let gaps = commits.windows(2).map(|pair| pair[1].time.saturating_sub(pair[0].time));
+        let gaps =
+            commits.array_windows().map(|[earlier, later]| later.time.saturating_sub(earlier.time));
         gaps.max().unwrap_or_default()
     }
 

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::run::run;
 use crate::{Program, Server, reserve_port, until};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The servers behind the gateway listen only on loopback, and nothing is reported to the vendor.
 const OPTIONS: &str = "server -s3 -dir=. -s3.config=keys.json -ip=127.0.0.1 -master.telemetry=false \

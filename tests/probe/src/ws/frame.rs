@@ -108,6 +108,7 @@ fn bytes<const N: usize>(reader: &mut impl Read) -> io::Result<[u8; N]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn the_masked_hello_of_the_rfc_is_read() {
@@ -142,6 +143,6 @@ mod tests {
             assert!(matches!(Frame::read(&mut &*sent), Err(ReadError::Protocol)), "{sent:?}");
         }
         let huge = [0x82, 0xff, 0, 0, 1, 0, 0, 0, 0, 0];
-        assert!(matches!(Frame::read(&mut huge.as_slice()), Err(ReadError::TooBig)));
+        assert_matches!(Frame::read(&mut huge.as_slice()), Err(ReadError::TooBig));
     }
 }

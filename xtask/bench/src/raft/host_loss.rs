@@ -24,7 +24,7 @@ pub(super) const METHOD: &str = "Three nodes run three replicas without a health
 const HOSTS: usize = 3;
 
 /// Timeout for each expected cluster state.
-const LIMIT: Duration = Duration::from_secs(180);
+const LIMIT: Duration = Duration::from_mins(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

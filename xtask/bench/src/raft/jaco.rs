@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::measure::sleep;
 
 /// Timeout for the log to stop growing.
-const SETTLE_LIMIT: Duration = Duration::from_secs(300);
+const SETTLE_LIMIT: Duration = Duration::from_mins(5);
 
 /// The log has settled after this time without an entry. Status reports are batched for a second.
 const QUIET: Duration = Duration::from_secs(3);

@@ -11,7 +11,7 @@ use crate::measure::TIMED_POLL;
 use crate::{Figure, Goal};
 
 /// Timeout for a joined node to become a manager.
-const JOIN_LIMIT: Duration = Duration::from_secs(60);
+const JOIN_LIMIT: Duration = Duration::from_mins(1);
 
 /// Port of the managers.
 const PORT: u16 = 2377;

@@ -38,7 +38,7 @@ const MAX_WAL_SIZE: &str = "1GB";
 const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The interval of the backups.
-const EVERY: Duration = Duration::from_secs(60);
+const EVERY: Duration = Duration::from_mins(1);
 
 /// The commits that each server has acknowledged.
 struct Commits {

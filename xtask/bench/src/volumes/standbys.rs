@@ -35,7 +35,7 @@ impl Scale {
         rounds: 5,
         postgres_megabytes: 1000,
         mariadb_megabytes: 5000,
-        updates: Duration::from_secs(300),
+        updates: Duration::from_mins(5),
         saturation: Duration::from_secs(6),
         files: 50_000,
         steady_load: Duration::from_secs(90),

@@ -15,12 +15,12 @@ use std::time::Duration;
 /// Maximum number of concurrent polls.
 const POLLS_MAX: usize = 4;
 /// Poll interval if the CA sends no `Retry-After` (RFC 9773 §4.3.2).
-const POLL_INTERVAL: Duration = Duration::from_secs(6 * 3600);
-const POLL_INTERVAL_MIN: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_hours(6);
+const POLL_INTERVAL_MIN: Duration = Duration::from_mins(1);
 /// Delay after a failed poll.
-const POLL_FAILED: Duration = Duration::from_secs(3600);
+const POLL_FAILED: Duration = Duration::from_hours(1);
 /// Poll interval if the CA does not support ARI.
-const POLL_UNSUPPORTED: Duration = Duration::from_secs(86_400);
+const POLL_UNSUPPORTED: Duration = Duration::from_hours(24);
 /// Milliseconds over which renewals are spread if their window is in the past.
 const SPREAD: u64 = 600_000;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Tolerance for latency and clock drift, in milliseconds.
 const SKEW_MAX_MS: u64 = 600_000;
 /// Interval between checks of a skewed clock.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
+const RECHECK_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Returns true if a CA's clock differs too much from cluster time.
 pub fn is_skewed(cluster: WallMs, ca_time: WallMs) -> bool {

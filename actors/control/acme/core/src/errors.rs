@@ -14,11 +14,11 @@ use jaco_queries::{LimitScope, next_preflight_at};
 use std::time::Duration;
 
 /// An order that takes longer than this is abandoned.
-pub(super) const ORDER_TIMEOUT: Duration = Duration::from_secs(3600);
+pub(super) const ORDER_TIMEOUT: Duration = Duration::from_hours(1);
 /// Delay after a rate limit that has no `Retry-After`.
-const DEFAULT_HOLD: Duration = Duration::from_secs(3600);
+const DEFAULT_HOLD: Duration = Duration::from_hours(1);
 /// Minimum delay after an error that the operator must fix.
-const OPERATOR_DELAY: Duration = Duration::from_secs(3600);
+const OPERATOR_DELAY: Duration = Duration::from_hours(1);
 /// Retries of a call whose signature the CA rejects. They take about 150 s.
 const STALE_KEY_RETRIES: u32 = 5;
 

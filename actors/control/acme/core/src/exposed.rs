@@ -18,7 +18,7 @@ use std::time::Duration;
 const REVOCATIONS_MAX: usize = 4;
 /// An account whose key change fails for this long is given up. Its CA may be gone, and otherwise
 /// the account would keep its certificates from being renewed.
-const KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(2 * 86_400);
+const KEY_CHANGE_TIMEOUT: Duration = Duration::from_hours(2 * 24);
 
 /// The directory URL and the contact of an account.
 type AccountId = (String, String);

@@ -11,18 +11,18 @@ const DAY: u64 = 24 * HOUR;
 /// Certificates up to this lifetime are renewed halfway through it.
 const SHORT_LIFE: u64 = 10 * DAY;
 /// Upper bound on a CA's `Retry-After`.
-const WAIT_MAX: Duration = Duration::from_secs(7 * 86_400);
+const WAIT_MAX: Duration = Duration::from_hours(7 * 24);
 
 /// Maximum sleep between passes, because the wall clock may jump.
-pub(super) const SLEEP_MAX: Duration = Duration::from_secs(600);
+pub(super) const SLEEP_MAX: Duration = Duration::from_mins(10);
 /// A `Retry-After` above this is stored in the replicated state.
-pub(super) const PERSIST_DELAY_ABOVE: Duration = Duration::from_secs(60);
+pub(super) const PERSIST_DELAY_ABOVE: Duration = Duration::from_mins(1);
 /// Retries of a DNS provider call before the order fails.
 pub(super) const PROVIDER_TRIES: u32 = 5;
 
 /// Returns the exponential back-off after a transient error: 5 s to 5 min.
 pub(super) fn transient_backoff(retries: u32) -> Duration {
-    doubled(Duration::from_secs(5), retries, Duration::from_secs(300))
+    doubled(Duration::from_secs(5), retries, Duration::from_mins(5))
 }
 
 /// Returns the short back-off after repeated `badNonce` errors, which do not count as failures.

@@ -6,6 +6,7 @@ use jaco_dns_providers::{DnsError, Publisher, PublisherContext, Resolvers};
 use jaco_kit::Clock;
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText};
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 
 const NAME: &str = "_acme-challenge.shop.example.test";
@@ -228,7 +229,7 @@ fn wrong_credentials_are_reported_and_redacted() {
     }
     for secret in ["", "token = hush", &CREDENTIALS.repeat(2)] {
         for mock in [Mock::cloudflare(secret), Mock::route53(secret, None, route53)] {
-            assert!(matches!(mock, Err(DnsError::Settings(error)) if !error.contains("hush")));
+            assert_matches!(mock, Err(DnsError::Settings(error)) if !error.contains("hush"));
         }
     }
 }

@@ -8,6 +8,7 @@ use jaco_model::spec::{DnsMethod, DnsProvider, SecretText};
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use std::assert_matches;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -90,7 +91,7 @@ fn a_program_that_fails_is_quoted_and_leaves_nothing_behind() {
     );
     let publisher = Publisher::new(&script(dir.path(), &text), None, &context(&names)).unwrap();
     let error = block_on(publisher.publish(NAME, "one")).unwrap_err();
-    assert!(matches!(error, DnsError::Rejected(_)), "{error:?}");
+    assert_matches!(error, DnsError::Rejected(_));
     let error = error.to_string();
     assert!(error.contains("hook present: exit status: 3"), "{error}");
     assert!(error.ends_with("the zone is locked") && error.len() < 2_000, "{error}");
@@ -111,7 +112,7 @@ fn programs_without_an_absolute_path_are_rejected() {
     for command in [vec![], vec!["hook".to_owned()], vec!["./hook".to_owned()]] {
         let provider = DnsProvider::new(DnsMethod::Exec { command });
         let made = Publisher::new(&provider, None, &context(&names));
-        assert!(matches!(made, Err(DnsError::Settings(_))), "{made:?}");
+        assert_matches!(made, Err(DnsError::Settings(_)));
     }
     let command = vec![dir.path().join("nothing").display().to_string()];
     let provider = DnsProvider::new(DnsMethod::Exec { command });
@@ -219,10 +220,10 @@ fn a_webhooks_error_is_quoted() {
     let trusting = PublisherContext { roots, ..context(&names) };
     let publisher = Publisher::new(&provider, None, &trusting).unwrap();
     let error = block_on(publisher.publish(NAME, "one")).unwrap_err();
-    assert!(matches!(error, DnsError::Rejected(_)), "{error:?}");
+    assert_matches!(error, DnsError::Rejected(_));
     assert!(error.to_string().contains("403 Forbidden: no such"), "{error}");
     // The host's trust store does not contain the webhook's certificate.
     let publisher = Publisher::new(&provider, None, &context(&names)).unwrap();
     let error = block_on(publisher.publish(NAME, "one")).unwrap_err();
-    assert!(matches!(error, DnsError::Unreachable(_)), "{error:?}");
+    assert_matches!(error, DnsError::Unreachable(_));
 }

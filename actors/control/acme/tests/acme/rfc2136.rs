@@ -6,6 +6,7 @@ use jaco_kit::Clock;
 use jaco_lab::loopback;
 use jaco_model::name::challenge_name;
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText, TsigAlgorithm};
+use std::assert_matches;
 use std::net::SocketAddr;
 
 const NAME: &str = "_acme-challenge.shop.example.test";
@@ -108,7 +109,7 @@ fn rejected_updates_are_reported() {
     let provider = rfc2136_provider(knot.server(), TsigAlgorithm::HmacSha256);
     let rejection = |provider: &DnsProvider, key: &str, name: &str| {
         let error = block_on(publisher(&knot, provider, key).publish(name, "one")).unwrap_err();
-        assert!(matches!(error, DnsError::Rejected(_)), "{error:?}");
+        assert_matches!(error, DnsError::Rejected(_));
         error.to_string()
     };
     let wrong = rejection(&provider, OTHER_KEY, NAME);
@@ -127,7 +128,7 @@ fn rejected_updates_are_reported() {
     assert!(elsewhere.contains("has no zone for _acme-challenge.a.other.test"), "{elsewhere}");
     let stranger = DnsProvider { follow_cname: false, ..stranger };
     let odd = block_on(publisher(&knot, &stranger, KEY).publish("_acme-challenge.x.org", "one"));
-    assert!(matches!(odd, Err(DnsError::Settings(_))), "{odd:?}");
+    assert_matches!(odd, Err(DnsError::Settings(_)));
 }
 
 #[test]

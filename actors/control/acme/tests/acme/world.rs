@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Long enough for a busy machine on which 90 % of requests fail with `badNonce`.
-const TIMEOUT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_mins(10);
 
 type Outcome = (u64, OpId, Result<CallResponse, CallFailure>);
 

@@ -124,6 +124,7 @@ impl Heartbeat {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn heartbeat(suspects: usize) -> Heartbeat {
         Heartbeat {
@@ -158,9 +159,9 @@ mod tests {
     #[test]
     fn too_many_suspects_are_rejected() {
         let bytes = heartbeat(SUSPECTS_MAX + 1).encode();
-        assert!(matches!(Heartbeat::decode(&bytes), Err(HeartbeatError::TooManySuspects(65))));
+        assert_matches!(Heartbeat::decode(&bytes), Err(HeartbeatError::TooManySuspects(65)));
         let bytes = heartbeat(1_000).encode();
-        assert!(matches!(Heartbeat::decode(&bytes), Err(HeartbeatError::TooLong(_))));
+        assert_matches!(Heartbeat::decode(&bytes), Err(HeartbeatError::TooLong(_)));
     }
 
     #[test]

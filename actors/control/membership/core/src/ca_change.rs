@@ -8,7 +8,7 @@ use jaco_model::level;
 use std::time::Duration;
 
 const FIRST_RETRY: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(60);
+const RETRY_MAX: Duration = Duration::from_mins(1);
 
 /// The next step towards a confirmed certificate from the state's CA.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,7 +21,7 @@ use std::time::Duration;
 const OTHER_INTERFACE_AFTER: Duration = Duration::from_secs(30);
 
 /// That time for a node without peers, which loses nothing by waiting.
-const OTHER_INTERFACE_ALONE_AFTER: Duration = Duration::from_secs(300);
+const OTHER_INTERFACE_ALONE_AFTER: Duration = Duration::from_mins(5);
 
 /// The automatically selected address of a member, which it stores for its next start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,14 +19,14 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Interval between expiry checks.
-const CHECK_INTERVAL: Duration = Duration::from_secs(60 * 60);
+const CHECK_INTERVAL: Duration = Duration::from_hours(1);
 
 /// The interval while this node's clock disagrees with the leader's, when every check would renew.
-const SKEWED_CHECK_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+const SKEWED_CHECK_INTERVAL: Duration = Duration::from_hours(24);
 
 /// The pause after a failure to replace an outdated certificate. It is long enough for the state to
 /// show whether the leader has recorded one.
-const OUTDATED_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+const OUTDATED_RETRY_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The certificate that this node uses.
 #[derive(Clone, Debug)]

@@ -80,7 +80,7 @@ impl Default for Limits {
             backoff_max: Duration::from_secs(2),
             snapshot_bytes: 1 << 30,
             snapshots: 2,
-            snapshot_idle_timeout: Duration::from_secs(600),
+            snapshot_idle_timeout: Duration::from_mins(10),
             report_interval: Duration::from_millis(100),
         }
     }

@@ -127,6 +127,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     /// Reads frames until the first error.
     async fn read_all(bytes: &[u8]) -> (Vec<Frame>, ConnectionError) {
@@ -146,11 +147,11 @@ mod tests {
         bytes.extend(encode_frame(Frame::Cancel { id: 2 }).unwrap());
         let (frames, end) = read_all(&bytes).await;
         assert_eq!(frames, [Frame::Cancel { id: 1 }, Frame::Cancel { id: 2 }]);
-        assert!(matches!(end, ConnectionError::Closed));
+        assert_matches!(end, ConnectionError::Closed);
         bytes.pop();
         let (frames, end) = read_all(&bytes).await;
         assert_eq!(frames.len(), 1);
-        assert!(matches!(end, ConnectionError::Io(_)));
+        assert_matches!(end, ConnectionError::Io(_));
     }
 
     #[tokio::test]

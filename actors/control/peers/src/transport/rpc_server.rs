@@ -19,7 +19,7 @@ use crate::transport::outbox::{Outbox, Outgoing};
 use crate::transport::shared::{Shared, lock};
 
 /// Upper bound on the timeout that a caller requests.
-const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
+const CALL_TIMEOUT_MAX: Duration = Duration::from_hours(1);
 
 /// Added to the caller's timeout. The server's timeout only matters if the cancellation is lost.
 const TIMEOUT_GRACE: Duration = Duration::from_secs(1);

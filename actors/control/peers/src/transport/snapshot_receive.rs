@@ -91,6 +91,7 @@ async fn collect<R: AsyncRead + Unpin>(
 mod tests {
     use super::*;
     use jaco_wire::peer::encode_frame;
+    use std::assert_matches;
 
     async fn collect_from(parts: &[(u64, usize)], size: u64) -> Result<Vec<u8>, ConnectionError> {
         let frames = parts.iter().flat_map(|(offset, len)| {
@@ -108,7 +109,7 @@ mod tests {
             let refused = collect_from(bad, 5).await;
             assert!(refused.is_err_and(|error| error.is_violation()), "{bad:?}");
         }
-        assert!(matches!(collect_from(&[(0, 3)], 5).await, Err(ConnectionError::Closed)));
+        assert_matches!(collect_from(&[(0, 3)], 5).await, Err(ConnectionError::Closed));
         assert!(collect_from(&[(0, 3)], u64::MAX).await.is_err(), "nothing is reserved for claims");
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of protocol violations by members: each is counted, none panics or affects other peers.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use jaco_peers::pki::dns_name;
@@ -40,7 +41,7 @@ impl RawConnection {
     ) -> RawConnection {
         let mut raw = RawConnection::connect(server, identity).await;
         raw.send(Frame::Hello(hello(purpose.number()))).await;
-        assert!(matches!(raw.receive().await, Some(Frame::Hello(_))));
+        assert_matches!(raw.receive().await, Some(Frame::Hello(_)));
         raw
     }
 
@@ -115,12 +116,9 @@ async fn calls_do_not_depend_on_the_raft_id() {
     let (_ca, nodes) = cluster(2);
     let mut raw = RawConnection::connect(&nodes[0], &nodes[1].identity).await;
     raw.send(Frame::Hello(Hello { raft_id: 99, ..hello(Purpose::Calls.number()) })).await;
-    assert!(matches!(raw.receive().await, Some(Frame::Hello(_))));
+    assert_matches!(raw.receive().await, Some(Frame::Hello(_)));
     raw.send(call(1, Method::Ping.number())).await;
-    assert!(matches!(
-        raw.receive().await,
-        Some(Frame::Answer { id: 1, outcome: Outcome::Done(_) })
-    ));
+    assert_matches!(raw.receive().await, Some(Frame::Answer { id: 1, outcome: Outcome::Done(_) }));
     let callers = nodes[0].handler.calls.lock().unwrap().clone();
     assert_eq!(callers, [(node_id(2), Method::Ping)]);
     let mut entry = nodes[1].entry();

@@ -1,5 +1,6 @@
 //! Tests that the join client sends its secret only to a member of the token's cluster.
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 
 use http_body_util::{BodyExt, Full};
@@ -124,7 +125,7 @@ async fn a_server_without_the_pinned_key_gets_no_byte() {
     let forger = api_server_config(&ca.forge(&files).identity()).unwrap();
     let (address, recorded) = recorder(forger).await;
     let refused = join_call(&address, &pins, "/", Vec::new()).await;
-    assert!(matches!(refused, Err(JoinError::Handshake { .. })), "{refused:?}");
+    assert_matches!(refused, Err(JoinError::Handshake { .. }));
     assert_eq!(recorded.lock().unwrap().len(), 0);
 }
 
@@ -159,7 +160,7 @@ async fn the_true_root_behind_a_false_certificate_gets_no_byte() {
     ] {
         let (address, recorded) = recorder(chain(&certificates, &own.key)).await;
         let refused = join(&address, &token(&ca)).await;
-        assert!(matches!(refused, Err(JoinError::Handshake { .. })), "{refused:?}");
+        assert_matches!(refused, Err(JoinError::Handshake { .. }));
         assert_eq!(recorded.lock().unwrap().len(), 0);
     }
 }
@@ -176,7 +177,7 @@ async fn only_unexpired_node_certificates_are_trusted() {
         let leaf = split(&files).0;
         let (address, recorded) = recorder(chain(&[&leaf, &ca.0.cert_pem], &key)).await;
         let refused = join(&address, &token(&ca)).await;
-        assert!(matches!(refused, Err(JoinError::Handshake { .. })), "{refused:?}");
+        assert_matches!(refused, Err(JoinError::Handshake { .. }));
         assert_eq!(recorded.lock().unwrap().len(), 0);
     }
 }
@@ -202,7 +203,7 @@ async fn a_chain_without_the_root_is_a_mismatch() {
     let files = ca.issue(1);
     let (address, recorded) = recorder(chain(&[&files.certificate], &files.key)).await;
     let refused = join(&address, &token(&ca)).await;
-    assert!(matches!(refused, Err(JoinError::CaDigestMismatch(_))), "{refused:?}");
+    assert_matches!(refused, Err(JoinError::CaDigestMismatch(_)));
     assert_eq!(recorded.lock().unwrap().len(), 0);
 }
 
@@ -214,11 +215,11 @@ async fn each_failure_has_its_own_error() {
     closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = closed.local_addr().unwrap().to_string();
     let refused = join(&address, &token(&ca)).await;
-    assert!(matches!(refused, Err(JoinError::Connect { .. })), "{refused:?}");
+    assert_matches!(refused, Err(JoinError::Connect { .. }));
     let bad =
         join_call(&address, &Pins { ca: token(&ca).digest, key: None }, "no path\n", Vec::new())
             .await;
-    assert!(matches!(bad, Err(JoinError::Path { .. })), "{bad:?}");
+    assert_matches!(bad, Err(JoinError::Path { .. }));
     // A plain HTTP server.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -230,7 +231,7 @@ async fn each_failure_has_its_own_error() {
         }
     });
     let refused = join(&address, &token(&ca)).await;
-    assert!(matches!(refused, Err(JoinError::Handshake { .. })), "{refused:?}");
+    assert_matches!(refused, Err(JoinError::Handshake { .. }));
     let cluster = ClusterId::from("elsewhere");
     drop(ca.issue_for(&cluster, 1, WallMs(Clock::new().wall().0)));
 }

@@ -20,7 +20,7 @@ use jaco_wire::peer::{Method, Refusal};
 use zeroize::Zeroizing;
 
 /// Far longer than anything here takes, even on a busy machine.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(crate) fn cluster_id() -> ClusterId {
     ClusterId::from("3f2b8a52-8c0e-4f27-9d0c-1f2e3d4c5b6a")

@@ -1,5 +1,6 @@
 //! Members on loopback that send each other messages, snapshots and calls.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -136,7 +137,7 @@ async fn large_calls_go_both_ways_and_larger_ones_are_rejected() {
         assert!(response.unwrap() == payload);
     }
     let too_large = nodes[0].peers.call(&node_id(2), Method::Ping, vec![0; 8 << 20], TIMEOUT);
-    assert!(matches!(too_large.await, Err(CallError::Refused(_))));
+    assert_matches!(too_large.await, Err(CallError::Refused(_)));
 }
 
 #[tokio::test]

@@ -34,7 +34,7 @@ impl Members {
 
     /// Returns true if the lists are sorted and disjoint, have no id 0, and include a voter.
     pub fn is_valid(&self) -> bool {
-        let ascends = |ids: &[u64]| ids.windows(2).all(|pair| pair[0] < pair[1]);
+        let ascends = |ids: &[u64]| ids.is_sorted_by(|a, b| a < b);
         let all: BTreeSet<u64> = self.voters.iter().chain(&self.learners).copied().collect();
         !self.voters.is_empty()
             && ascends(&self.voters)

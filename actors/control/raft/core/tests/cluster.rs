@@ -13,6 +13,7 @@ mod reads;
 mod stall;
 mod support;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,7 @@ fn a_sole_voter_leads_at_once_and_then_sleeps() {
     assert!(cluster.node(1).done.is_empty(), "nothing is done before the disk");
     cluster.settle();
     assert_eq!(cluster.node(1).done, [op]);
-    let hour = Duration::from_secs(60 * 60);
+    let hour = Duration::from_hours(1);
     assert_eq!(cluster.node(1).core.deadline(), Some(Mono(0).plus(hour)), "for a snapshot");
     let mut days = 0;
     while let Some(at) = cluster.node(1).core.deadline() {
@@ -177,15 +178,13 @@ fn a_failed_write_ends_participation() {
     let node = cluster.node(1);
     let seq = node.writing.take().unwrap().seq;
     let effects = node.core.step(now, Input::Persisted { seq, result: Err("no space".into()) });
-    assert!(
-        matches!(effects[0], Effect::Failed { op: failed, why: Rejection::Unknown } if failed == op)
-    );
+    assert_matches!(effects[0], Effect::Failed { op: failed, why: Rejection::Unknown } if failed == op);
     // The rest of the daemon may keep running and must not act as leader.
-    assert!(matches!(effects[1], Effect::RoleChanged(status) if status.leader.is_none()));
-    assert!(matches!(effects[2], Effect::Fatal(_)));
+    assert_matches!(effects[1], Effect::RoleChanged(status) if status.leader.is_none());
+    assert_matches!(effects[2], Effect::Fatal(_));
     assert_eq!(node.core.deadline(), None);
     let refused = node.core.step(now, Input::Propose { op: OpId(9), data: vec![1] });
-    assert!(matches!(refused[..], [Effect::Failed { why: Rejection::NotLeader { .. }, .. }]));
+    assert_matches!(refused[..], [Effect::Failed { why: Rejection::NotLeader { .. }, .. }]);
 }
 
 #[test]

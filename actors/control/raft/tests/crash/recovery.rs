@@ -1,5 +1,6 @@
 //! Tests of single-node recovery from a snapshot, and of files written by a newer version.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ fn damaged(scenario: &Scenario) -> SimDisk {
     image.file_mut(&database_path()).truncate(100);
     let disk = SimDisk::from_image(image);
     let found = Store::open(Arc::new(disk.clone()), &data_dir());
-    assert!(matches!(found, Err(Error::StorageCorrupt { .. })), "{found:?}");
+    assert_matches!(found, Err(Error::StorageCorrupt { .. }));
     disk
 }
 
@@ -55,7 +56,7 @@ fn a_lone_member_goes_on_from_its_newest_snapshot() {
     let path = format!("/data/raft/snap-{}-{}.snap", older.meta.at.index, older.meta.at.term);
     disk.remove(Path::new(&path)).unwrap();
     let refused = Store::recover_from_snapshot(Arc::new(disk), &data_dir());
-    assert!(matches!(refused, Err(Error::StorageIncomplete { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::StorageIncomplete { .. }));
 }
 
 #[test]
@@ -99,7 +100,7 @@ fn what_a_newer_version_wrote_is_not_called_damaged() {
     let mut image = disk.image();
     *image.file_mut(marker) = br#"{ "format": 3, "site": "a field of the future" }"#.to_vec();
     let newer = SimDisk::from_image(image);
-    assert!(matches!(check_formats(&newer, &data_dir()), Err(Error::NeedsNewer { .. })));
+    assert_matches!(check_formats(&newer, &data_dir()), Err(Error::NeedsNewer { .. }));
     assert!(check_formats(&disk, &data_dir()).is_ok());
     refused(newer, marker, (3, 2));
 

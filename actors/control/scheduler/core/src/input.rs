@@ -70,6 +70,7 @@ impl Dirty {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn a_state_that_replaces_a_queued_one_keeps_its_dirty_deployments() {
@@ -79,7 +80,7 @@ mod tests {
         for (older, both) in [(names(&["a"]), names(&["a", "b"])), (Dirty::All, Dirty::All)] {
             let mut newer = changed(names(&["b"]));
             newer.absorb(&changed(older));
-            assert!(matches!(newer, Input::StateChanged { dirty, .. } if dirty == both));
+            assert_matches!(newer, Input::StateChanged { dirty, .. } if dirty == both);
         }
     }
 }

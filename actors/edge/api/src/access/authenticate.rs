@@ -47,7 +47,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 const READ_PAUSE: Duration = Duration::from_millis(50);
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum time between two attempts to record the use of one token.
-const RECORD_PAUSE: Duration = Duration::from_secs(60);
+const RECORD_PAUSE: Duration = Duration::from_mins(1);
 
 /// Finds the callers of one server thread by their tokens.
 pub(crate) struct Authenticator {

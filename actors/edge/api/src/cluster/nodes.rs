@@ -27,8 +27,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Default lifetime of a join token.
-const TOKEN_TTL: Duration = Duration::from_secs(24 * 60 * 60);
-const TOKEN_TTL_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+const TOKEN_TTL: Duration = Duration::from_hours(24);
+const TOKEN_TTL_MAX: Duration = Duration::from_hours(30 * 24);
 
 impl Handle for ListNodes {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<NodesView> {

@@ -5,7 +5,7 @@ use jaco_kit::{KeptOutput, ProgramError, run_program};
 use std::time::Duration;
 
 /// Maximum run time of the command.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug)]
 pub(super) struct Exec {

@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn delays_double_up_to_the_limit_within_the_spread() {
-        let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300), 7);
+        let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(5), 7);
         let mut expected = 1_000_u64;
         for _ in 0..20 {
             let delay = u64::try_from(backoff.next_delay().as_millis()).unwrap();
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn reset_starts_over() {
-        let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300), 7);
+        let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(5), 7);
         backoff.next_delay();
         backoff.next_delay();
         backoff.reset();
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn equal_seeds_wait_equally() {
         let run = || {
-            let mut b = Backoff::new(Duration::from_secs(1), Duration::from_secs(300), 42);
+            let mut b = Backoff::new(Duration::from_secs(1), Duration::from_mins(5), 42);
             (0..5).map(|_| b.next_delay()).collect::<Vec<_>>()
         };
         assert_eq!(run(), run());

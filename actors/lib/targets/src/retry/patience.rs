@@ -35,7 +35,7 @@ impl Patience {
     pub const BRIEF: Duration = Duration::from_secs(10);
 
     /// The limit for work in the background. restic has the same.
-    pub const LASTING: Duration = Duration::from_secs(15 * 60);
+    pub const LASTING: Duration = Duration::from_mins(15);
 
     pub fn brief() -> Patience {
         Patience::up_to(Patience::BRIEF)

@@ -6,6 +6,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use jaco_model::{ErrorCode, Fault};
 use jaco_targets::{Store, below, check_owner, probe};
 use jaco_wire::agent::{Answer, StoreRequest};
+use std::assert_matches;
 use std::sync::Arc;
 
 /// Checks an empty store. `many` is a number of files that do not fit into one page of its lists.
@@ -55,7 +56,7 @@ async fn ranges_are_exact(store: &dyn Store) {
     for offset in [pack.len() - 4, pack.len(), pack.len() + 9] {
         assert_eq!(reason(read("a", offset, 5).await), "target_unavailable damaged");
     }
-    assert!(matches!(read("absent", 0, 1).await.unwrap().0, Answer::Missing));
+    assert_matches!(read("absent", 0, 1).await.unwrap().0, Answer::Missing);
 }
 
 async fn no_path_leads_out(store: &dyn Store) {

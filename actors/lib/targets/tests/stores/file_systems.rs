@@ -57,7 +57,7 @@ async fn leftovers_are_not_listed_and_a_writer_removes_the_old_ones() {
     for store in both(&server).await {
         let [old, _] = ["old", "new"].map(|name| File::create(partial.join(name)).unwrap());
         let now = old.metadata().unwrap().modified().unwrap();
-        old.set_modified(now - Duration::from_secs(25 * 60 * 60)).unwrap();
+        old.set_modified(now - Duration::from_hours(25)).unwrap();
         let left = || ["old", "new"].map(|name| partial.join(name).is_file());
         assert_eq!(listed(&*store, "").await, ["file: 1"]);
         assert_eq!(left(), [true, true]);

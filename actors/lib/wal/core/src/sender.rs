@@ -30,17 +30,17 @@ const RETRY: Duration = Duration::from_secs(5);
 
 /// The longest wait before a run that keeps failing the checks is asked again. Each question starts a
 /// process in the replica.
-const REFUSED_RETRY_MAX: Duration = Duration::from_secs(60);
+const REFUSED_RETRY_MAX: Duration = Duration::from_mins(1);
 
 /// The longest wait after chains that ended early. Each new chain can cost the server a pause.
-const RETRY_MAX: Duration = Duration::from_secs(300);
+const RETRY_MAX: Duration = Duration::from_mins(5);
 
 /// A chain that ends within this time has ended early.
-const EARLY: Duration = Duration::from_secs(60);
+const EARLY: Duration = Duration::from_mins(1);
 
 /// A recovery point is due after so much WAL, or after so much time with any WAL.
 const POINT_BYTES: u64 = 1 << 30;
-const POINT_INTERVAL: Duration = Duration::from_secs(3600);
+const POINT_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Shipping stops after this much WAL without a recovery point, to protect the standby's disk.
 const BYTES_MAX: u64 = 16 << 30;

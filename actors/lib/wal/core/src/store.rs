@@ -151,7 +151,10 @@ impl Store {
             return &[];
         };
         let pieces = &self.pieces[first..];
-        let continued = pieces.windows(2).take_while(|pair| pair[0].next == pair[1].first).count();
+        let continued = pieces
+            .array_windows()
+            .take_while(|[one, following]| one.next == following.first)
+            .count();
         &pieces[..=continued]
     }
 }

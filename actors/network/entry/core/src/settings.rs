@@ -32,20 +32,20 @@ pub(crate) const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) const DEFEND_EVERY: Duration = Duration::from_secs(1);
 
 /// The longest run of `entry.command`.
-pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(2 * 60);
+pub const COMMAND_TIMEOUT: Duration = Duration::from_mins(2);
 /// The first repetition corrects a late command of the previous holder.
 pub(crate) const COMMAND_FIRST_REPEAT: Duration = COMMAND_TIMEOUT;
-pub(crate) const COMMAND_REPEAT: Duration = Duration::from_secs(10 * 60);
+pub(crate) const COMMAND_REPEAT: Duration = Duration::from_mins(10);
 pub(crate) const COMMAND_RETRY: Duration = Duration::from_secs(5);
 /// The number of consecutive failures that are reported.
 pub(crate) const COMMAND_FAILURES: u32 = 2;
 
 /// The first repeated comparison of a name corrects a late change of the previous leader.
-pub(crate) const NAMES_FIRST_REPEAT: Duration = Duration::from_secs(60);
-pub(crate) const NAMES_REPEAT: Duration = Duration::from_secs(10 * 60);
+pub(crate) const NAMES_FIRST_REPEAT: Duration = Duration::from_mins(1);
+pub(crate) const NAMES_REPEAT: Duration = Duration::from_mins(10);
 /// The shortest and the longest pause after a name has failed or was foreign.
 pub(crate) const NAMES_RETRY_MIN: Duration = Duration::from_secs(5);
-pub(crate) const NAMES_RETRY_MAX: Duration = Duration::from_secs(5 * 60);
+pub(crate) const NAMES_RETRY_MAX: Duration = Duration::from_mins(5);
 
 /// A proxy is reported as missing after this long. A restart or a replacement takes less.
 pub(crate) const PROXY_GRACE: Duration = Duration::from_secs(15);

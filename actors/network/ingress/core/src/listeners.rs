@@ -216,6 +216,7 @@ impl Listeners {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     const RETRY: Duration = Duration::from_secs(5);
 
@@ -248,9 +249,7 @@ mod tests {
         let mut listeners = Listeners::default();
         let mut ops = OpIds::default();
         assert!(listeners.set_wanted(Mono(0), &[key(80)].into()).is_empty());
-        assert!(
-            matches!(listeners.report_changes(), Some(Effect::ReportListenErrors(all)) if all.is_empty())
-        );
+        assert_matches!(listeners.report_changes(), Some(Effect::ReportListenErrors(all)) if all.is_empty());
         let op = listen_op(&listeners.open_due(Mono(0), &mut ops));
         let fault = ListenError::address_in_use();
         listeners.on_result(Mono(0), op, Err(fault.clone()), RETRY);
@@ -267,9 +266,7 @@ mod tests {
         let latest = later.plus(RETRY);
         let op = listen_op(&listeners.open_due(latest, &mut ops));
         listeners.on_result(latest, op, Ok(()), RETRY);
-        assert!(
-            matches!(listeners.report_changes(), Some(Effect::ReportListenErrors(all)) if all.is_empty())
-        );
+        assert_matches!(listeners.report_changes(), Some(Effect::ReportListenErrors(all)) if all.is_empty());
         assert!(listeners.report_changes().is_none());
     }
 

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 /// Default idle timeout of a UDP session. It exceeds the pauses of VPNs, games and VoIP.
-const UDP_IDLE: Duration = Duration::from_secs(180);
+const UDP_IDLE: Duration = Duration::from_mins(3);
 
 /// Returns the idle timeout of a port. TCP has none by default: database pools, SSH and MQTT idle
 /// for hours, and TCP keepalive detects dead clients.

@@ -74,7 +74,7 @@ impl Config {
             send_timeout: Duration::from_secs(60),
             connections: Limits::default(),
             requests_per_connection: 10_000,
-            min_rate_grace: Duration::from_secs(300),
+            min_rate_grace: Duration::from_mins(5),
             continue_timeout: Duration::from_secs(1),
             upstream_roots: None,
             passthrough: None,

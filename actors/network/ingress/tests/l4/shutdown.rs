@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Longer than any test, so that a needless wait fails it.
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[tokio::test]
 async fn a_shutdown_waits_for_a_reply_with_open_ports_and_not_for_idle_connections() {

@@ -25,7 +25,7 @@ const HEAD: &str =
 
 /// Starts a proxy that practically never stops waiting for `100 Continue`.
 fn proxy_with_long_continue_timeout() -> Proxy {
-    Proxy::start(|config| config.continue_timeout = Duration::from_secs(600))
+    Proxy::start(|config| config.continue_timeout = Duration::from_mins(10))
 }
 
 async fn begin(proxy: &Proxy, head: &str) -> TcpStream {

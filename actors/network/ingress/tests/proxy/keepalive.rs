@@ -129,11 +129,11 @@ async fn an_idle_connection_closes_on_timeout_and_on_shutdown() {
     timeout(TIMEOUT, plain.read_to_end(&mut rest)).await.unwrap().unwrap();
     timeout(TIMEOUT, secure.read_to_end(&mut rest)).await.unwrap().unwrap();
     assert!(rest.is_empty());
-    let (proxy, _) = self::proxy(Duration::from_secs(600)).await;
+    let (proxy, _) = self::proxy(Duration::from_mins(10)).await;
     let mut plain = TcpStream::connect(proxy.http).await.unwrap();
     send_request(&mut plain, "a.test", "1.1.1.1").await;
     sleep(PARK_DELAY).await;
-    timeout(TIMEOUT, proxy.handle.stop(Duration::from_secs(600))).await.expect("it ends at once");
+    timeout(TIMEOUT, proxy.handle.stop(Duration::from_mins(10))).await.expect("it ends at once");
     timeout(TIMEOUT, plain.read_to_end(&mut rest)).await.unwrap().unwrap();
     assert!(rest.is_empty());
 }

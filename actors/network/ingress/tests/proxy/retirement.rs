@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 
 const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const GET: &[u8] = b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n";
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Longer than the grace that a stop gives a connection without a request.
 const AFTER_GRACE: Duration = Duration::from_millis(1_500);

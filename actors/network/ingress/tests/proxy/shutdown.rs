@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const GET: &[u8] = b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n";
 /// Exceeds the test timeout, so a shutdown that waits needlessly fails the test.
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 async fn stop(proxy: &Proxy) {
     tokio::time::timeout(TIMEOUT, proxy.handle.stop(HOUR)).await.expect("it ends in time");

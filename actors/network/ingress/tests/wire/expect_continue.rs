@@ -3,6 +3,7 @@
 
 use crate::reference_parser::{Kind, Message, Messages};
 use crate::support::{Proxy, TIMEOUT, read_head, scripted, table};
+use std::assert_matches;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -52,7 +53,7 @@ async fn the_body_comes_once() {
         stream.write_all(response).await.unwrap();
         // The body must not arrive again as a request.
         let rest = stream.read(&mut [0; 64]).await;
-        assert!(matches!(rest, Ok(0) | Err(_)), "{rest:?}");
+        assert_matches!(rest, Ok(0) | Err(_));
     })
     .await;
     let proxy = proxy_to(service).await;

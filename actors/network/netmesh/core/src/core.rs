@@ -475,8 +475,8 @@ impl Core for NetmeshCore {
         let mut all = Vec::from_iter(allowed.map(Ipv4Net::trunc));
         // A prefix that contains any other also contains the next one in this order.
         all.sort();
-        for pair in all.windows(2) {
-            assert!(!pair[0].contains(&pair[1]), "{} twice", pair[1]);
+        for [one, next] in all.array_windows() {
+            assert!(!one.contains(next), "{next} twice");
         }
         assert!(self.monitors.keys().eq(desired.peers.keys()), "a path for each peer");
     }

@@ -25,7 +25,7 @@ pub(crate) const OVERHEAD: u32 = 80;
 /// Bytes between the sizes that a search tries. WireGuard pads packets to a multiple of 16.
 pub(crate) const MTU_STEP: u16 = 16;
 /// Time from a trial of a larger MTU that has failed to the next.
-pub(crate) const MTU_TRIAL_INTERVAL: Duration = Duration::from_secs(300);
+pub(crate) const MTU_TRIAL_INTERVAL: Duration = Duration::from_mins(5);
 /// Number of consecutive lost MTU probes after which smaller sizes are tried.
 pub(crate) const MTU_PROBE_ATTEMPTS: u8 = 3;
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -42,13 +42,13 @@ pub(crate) const ROTATE_AFTER: Duration = Duration::from_secs(5);
 /// Time until the peer of a broken path is removed and added again.
 pub(crate) const RESET_AFTER: Duration = Duration::from_secs(15);
 /// Minimum time between two resets of one peer.
-pub(crate) const RESET_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const RESET_INTERVAL: Duration = Duration::from_mins(1);
 /// If most paths are broken for this long, the interface is set down and up.
-pub(crate) const BOUNCE_AFTER: Duration = Duration::from_secs(60);
+pub(crate) const BOUNCE_AFTER: Duration = Duration::from_mins(1);
 /// Minimum time between two interface bounces.
-pub(crate) const BOUNCE_INTERVAL: Duration = Duration::from_secs(600);
+pub(crate) const BOUNCE_INTERVAL: Duration = Duration::from_mins(10);
 /// WireGuard repeats the handshake every two minutes, so an older one indicates no live session.
-pub(crate) const HANDSHAKE_STALE: Duration = Duration::from_secs(180);
+pub(crate) const HANDSHAKE_STALE: Duration = Duration::from_mins(3);
 /// Time between periodic reads of the installed configuration.
 pub(crate) const OBSERVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Replaces [`OBSERVE_INTERVAL`] while any path is broken.

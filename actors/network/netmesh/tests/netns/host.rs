@@ -10,7 +10,7 @@ use std::time::Duration;
 type Job = Box<dyn FnOnce() -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
 /// A timeout that is long enough for a slow, busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Multiplies a timeout by `JACO_TEST_PATIENCE`, which is set in guests with an emulated CPU.
 pub(crate) fn scale_timeout(limit: Duration) -> Duration {

@@ -10,7 +10,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 /// Time before a released address is reused.
-pub(crate) const QUARANTINE: Duration = Duration::from_secs(60);
+pub(crate) const QUARANTINE: Duration = Duration::from_mins(1);
 
 /// The addresses on this node that are in use or quarantined.
 #[derive(Debug, Default)]

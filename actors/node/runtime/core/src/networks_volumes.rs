@@ -382,6 +382,7 @@ fn finished<S: Clone>(
 mod tests {
     use super::*;
     use crate::BridgePlan;
+    use std::assert_matches;
 
     const NAME: &str = "jaco_shop_front";
 
@@ -434,10 +435,10 @@ mod tests {
         let planned = plan("10.80.32.0/26", "r1");
         let mut resources = seen("10.80.32.0/26", Some("r1"));
         let result = ensure_network(&mut resources, &planned, false, true);
-        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+        assert_matches!(result, (Availability::Ready, None));
         let unplanned = NetworkPlan { bridge: None, ..planned };
         let result = ensure_network(&mut seen("172.18.0.0/16", None), &unplanned, false, true);
-        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+        assert_matches!(result, (Availability::Ready, None));
     }
 
     #[test]
@@ -458,7 +459,7 @@ mod tests {
             resources.network_finished(NAME, op, Ok(()));
             assert_eq!(resources.subnet(NAME), planned.bridge.as_ref().map(|bridge| bridge.subnet));
             let result = ensure_network(&mut resources, &planned, false, true);
-            assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+            assert_matches!(result, (Availability::Ready, None));
         }
     }
 
@@ -466,9 +467,9 @@ mod tests {
     fn an_outdated_network_in_use_is_kept_unless_its_subnet_differs() {
         let planned = plan("10.80.32.0/26", "r1");
         let result = ensure_network(&mut seen("10.80.32.0/26", Some("r0")), &planned, true, true);
-        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+        assert_matches!(result, (Availability::Ready, None));
         let result = ensure_network(&mut seen("172.18.0.0/16", None), &planned, true, false);
-        assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
+        assert_matches!(result, (Availability::Ready, None));
         assert!(has_failed(&ensure_network(
             &mut seen("172.18.0.0/16", None),
             &planned,
@@ -487,9 +488,9 @@ mod tests {
         let fault = EngineFault { op: "remove network", reason, retry: true };
         resources.network_finished(NAME, op, Err(fault));
         assert!(has_failed(&ensure_network(&mut resources, &planned, false, true)));
-        assert!(matches!(
+        assert_matches!(
             ensure_network(&mut resources, &planned, false, false),
             (Availability::Ready, None)
-        ));
+        );
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 /// The time for starts, stops, jobs and copies of the group to finish before a hold.
 const BEGIN_WITHIN: Duration = Duration::from_secs(30);
 /// The longest time for which a release waits for stopped containers to start.
-const START_WITHIN: Duration = Duration::from_secs(60);
+const START_WITHIN: Duration = Duration::from_mins(1);
 
 pub(super) struct Holder {
     pub(super) engine: Engine,

@@ -26,7 +26,7 @@ use std::time::Duration;
 /// different ids.
 const CACHE: &str = "jaco-cache";
 /// The longest wait for a load. The engine answers only after it has read the whole archive.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
+const LOAD_TIMEOUT: Duration = Duration::from_hours(6);
 
 /// The bytes of `docker save`.
 pub type Archive = BoxStream<'static, io::Result<Vec<u8>>>;

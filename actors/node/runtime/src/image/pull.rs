@@ -25,7 +25,7 @@ use std::time::Duration;
 
 /// A pull fails after this long without progress. Engines report several times a second while they
 /// download or unpack, and their own network timeouts are shorter.
-pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// An image that has to be in the engine.
 #[derive(Clone, Debug)]

@@ -123,6 +123,7 @@ impl Drop for Waiting<'_> {
 mod tests {
     use super::*;
     use futures_util::FutureExt;
+    use std::assert_matches;
     use std::sync::Arc;
 
     #[test]
@@ -135,7 +136,7 @@ mod tests {
         let run = "shop-web.run1.g1".parse().unwrap();
         let mut first = Box::pin(clients.wait(&run, None, &deliver));
         assert!((&mut first).now_or_never().is_none());
-        assert!(matches!(clients.wait(&run, None, &deliver).now_or_never(), Some(None)));
+        assert_matches!(clients.wait(&run, None, &deliver).now_or_never(), Some(None));
         drop(first);
         assert!(clients.wait(&run, None, &deliver).now_or_never().is_none());
         assert_eq!(inputs.try_iter().collect::<Vec<_>>(), [true, false, true, false]);

@@ -69,7 +69,7 @@ mod tests {
         let commands = Commands::default();
         let mut own = commands.guard("web");
         let mut other = commands.guard("db");
-        let mut stop = pin!(commands.end("web", Duration::from_secs(3_600)));
+        let mut stop = pin!(commands.end("web", Duration::from_hours(1)));
         assert!(stop.as_mut().now_or_never().is_none());
         assert!(own.until_stop().now_or_never().is_some());
         assert!(other.until_stop().now_or_never().is_none());

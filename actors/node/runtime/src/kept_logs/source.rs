@@ -17,7 +17,7 @@ use tokio::io::{AsyncWriteExt as _, BufWriter};
 use tokio::time::timeout;
 
 /// The longest time for which a stream of the engine is copied.
-const STREAM_WITHIN: Duration = Duration::from_secs(60);
+const STREAM_WITHIN: Duration = Duration::from_mins(1);
 
 /// An open log.
 pub(super) struct Source {

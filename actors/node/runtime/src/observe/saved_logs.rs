@@ -209,6 +209,7 @@ fn write(directory: &Path, instance: &str, saved: &Saved) -> io::Result<()> {
 mod tests {
     use super::*;
     use jaco_model::WallMs;
+    use std::assert_matches;
 
     async fn first(saved: &Saved, until: u64) -> Option<Result<LogItem, LogError>> {
         let directory = tempfile::tempdir().unwrap();
@@ -224,9 +225,9 @@ mod tests {
         let lines = |count: u64| Saved::Lines(vec![(5_000_000, false, "x".into()); count as usize]);
         assert_eq!(first(&lines(LINES), 4).await, Some(Err(LogError::NotKept)));
         assert_eq!(first(&lines(LINES - 1), 4).await, None);
-        assert!(matches!(first(&lines(LINES), 5).await, Some(Ok(_))));
+        assert_matches!(first(&lines(LINES), 5).await, Some(Ok(_)));
         let mute = Saved::Unreadable { driver: "none".into() };
-        assert!(matches!(first(&mute, 5).await, Some(Err(LogError::Unreadable { .. }))));
+        assert_matches!(first(&mute, 5).await, Some(Err(LogError::Unreadable { .. })));
     }
 
     #[tokio::test]

@@ -49,7 +49,7 @@ impl TrialProgram {
     /// The argument of `jacod` that runs it.
     pub const VERB: &str = "trial-container";
     /// It then ends by itself, in case that the check was interrupted or cannot kill it.
-    pub const LIFETIME: Duration = Duration::from_secs(60);
+    pub const LIFETIME: Duration = Duration::from_mins(1);
 
     /// Returns the results as one line.
     pub fn run() -> String {

@@ -24,7 +24,7 @@ pub(super) const PROGRAM: &str = "/jacod";
 const REPOSITORY: &str = "jaco-volume-agent";
 /// Leads to the running binary, also after an upgrade has replaced its file.
 const OWN_BINARY: &str = "/proc/self/exe";
-const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
+const IMPORT_TIMEOUT: Duration = Duration::from_mins(10);
 /// The architecture of this binary, as images name it.
 const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 const CONFIG: &str = "config.json";

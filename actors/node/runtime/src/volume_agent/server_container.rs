@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The time for which a server on data in use may shut down, once its upgrade is given up.
-const SHUTDOWN_GRACE: Duration = Duration::from_secs(300);
+const SHUTDOWN_GRACE: Duration = Duration::from_mins(5);
 /// Enough for the names of half a million tables.
 const OUTPUT_BYTES_MAX: usize = 32 << 20;
 /// The end of a command's errors that is kept.

@@ -18,7 +18,7 @@ pub(crate) const CLUSTER: &str = "6b1f6a3e-0000-4000-8000-000000000001";
 pub(crate) const IMAGE: &str = "jaco/probe:runtime";
 
 /// Timeout for any input. It is generous because the machine may be busy with builds.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_mins(1);
 
 pub(crate) struct Harness {
     pub(crate) lab: Lab,

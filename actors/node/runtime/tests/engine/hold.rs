@@ -14,7 +14,7 @@ use jaco_state::State;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-const LONG: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_mins(1);
 const PAUSES: u64 = 20;
 const PARALLEL_COMMANDS: usize = 4;
 

@@ -5,6 +5,7 @@ use jaco_model::entity::ImagePin;
 use jaco_model::spec::PullPolicy;
 use jaco_runtime::{Lookup, ResolvedImage};
 use jaco_runtime_core::{Effect, Input, PullFault, PullReason};
+use std::assert_matches;
 
 const PUSHED: &str = "127.0.0.1:5000/jaco/probe:v1";
 
@@ -79,7 +80,7 @@ async fn references_are_pinned_and_pulled_by_digest() {
     }
     for index in 0..2 {
         let pulled = harness.outcome(id(index)).await;
-        assert!(matches!(pulled, Input::Pulled { result: Ok(()), .. }), "{pulled:?}");
+        assert_matches!(pulled, Input::Pulled { result: Ok(()), .. });
     }
     assert_eq!(harness.driver.pulls().progress(&"shop-web-0.g1".parse().unwrap()), None);
 

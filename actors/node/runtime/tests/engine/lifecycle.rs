@@ -13,6 +13,7 @@ use jaco_runtime_core::{
     NetworkPlan, Observation, PlannedMount, Recipients, VolumePlan,
 };
 use rustix::process::{Pid, Signal, kill_process};
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 fn labels() -> BTreeMap<String, String> {
@@ -314,10 +315,7 @@ async fn logs_are_whole_lines() {
     let spec = ContainerSpec { logging, ..ContainerSpec::default() };
     harness.start(plan("shop-mute-0.g1", spec)).await;
     let error = harness.engine().logs("shop-mute-0.g1", follow.clone()).await.err().unwrap();
-    assert!(
-        matches!(error, LogError::Unreadable { ref driver, .. } if driver == "none"),
-        "{error}"
-    );
+    assert_matches!(error, LogError::Unreadable { ref driver, .. } if driver == "none");
     let error = harness.engine().logs("shop-gone-0.g1", follow).await.err().unwrap();
     assert_eq!(error, LogError::Missing("shop-gone-0.g1".to_owned()));
     assert!(harness.engine().local_image(IMAGE).await.unwrap().is_some());

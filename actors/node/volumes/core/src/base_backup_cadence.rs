@@ -13,15 +13,15 @@ use std::time::Duration;
 
 /// A promotion replays this much in about five seconds.
 const WAL_BYTES: u64 = 128 << 20;
-const INTERVAL: Duration = Duration::from_secs(3600);
+const INTERVAL: Duration = Duration::from_hours(1);
 
-const APART_MIN: Duration = Duration::from_secs(60);
+const APART_MIN: Duration = Duration::from_mins(1);
 
 /// Base backups that only shorten the replay take at most a tenth of the time.
 const SHARE: u32 = 10;
 
 const RETRY: Duration = Duration::from_secs(10);
-const RETRY_MAX: Duration = Duration::from_secs(300);
+const RETRY_MAX: Duration = Duration::from_mins(5);
 
 /// The memory of a source about the base backups of one group.
 #[derive(Clone, Debug, Default)]

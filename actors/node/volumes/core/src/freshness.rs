@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// The time for which a leased primary may write after the last note: until the next note was due,
 /// and until its lease has ended.
-const UNNOTED: Duration = Duration::from_secs(60);
+const UNNOTED: Duration = Duration::from_mins(1);
 
 /// The memory of a standby's node about the time of its copies.
 #[derive(Clone, Copy, Debug)]

@@ -13,7 +13,7 @@ use jaco_model::entity::DataPhase;
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 
-const OUTAGE_MAX: Duration = Duration::from_secs(600);
+const OUTAGE_MAX: Duration = Duration::from_mins(10);
 const MISHAPS_MAX: u32 = 6;
 const DELAY_MIN: Duration = Duration::from_millis(500);
 const DELAY_MAX: Duration = Duration::from_secs(5);

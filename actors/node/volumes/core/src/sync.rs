@@ -56,7 +56,7 @@ use std::time::Duration;
 /// A longer gap between two inputs is a stall of this node, and does not count against the standby.
 const STEP_MAX: Duration = Duration::from_secs(1);
 /// The time for which the services of a halted group wait for the standby to take over.
-const HALT_MAX: Duration = Duration::from_secs(180);
+const HALT_MAX: Duration = Duration::from_mins(3);
 
 /// The decisions of one daemon about one group.
 #[derive(Debug, Default)]

@@ -21,11 +21,11 @@ use std::time::Duration;
 
 const DELAY_MIN: Duration = Duration::from_millis(500);
 /// Each attempt starts an agent on the source, which must not keep that node busy.
-const DELAY_MAX: Duration = Duration::from_secs(60);
+const DELAY_MAX: Duration = Duration::from_mins(1);
 /// An attempt during an outage costs the source nothing.
 const OUTAGE_DELAY: Duration = Duration::from_secs(2);
 /// The time after which an error is reported, and for which an attempt must last to end it.
-const LASTING: Duration = Duration::from_secs(60);
+const LASTING: Duration = Duration::from_mins(1);
 
 /// The memory of one standby. It outlasts the attempts, and also a promotion that fails.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use jaco_kit_core::Mono;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-const WINDOW: Duration = Duration::from_secs(3_600);
+const WINDOW: Duration = Duration::from_hours(1);
 
 /// The samples that may yet become the highest one: each is lower than those before it.
 #[derive(Clone, Debug, Default)]

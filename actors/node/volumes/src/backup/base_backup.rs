@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 /// The longest wait for a server that is starting, or that a standby has paused.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_WITHIN: Duration = Duration::from_mins(1);
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 

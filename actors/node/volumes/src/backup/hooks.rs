@@ -12,9 +12,9 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// The limit of an `after` hook, which also runs once the backup's own time is over.
-const AFTER_TIMEOUT: Duration = Duration::from_secs(600);
+const AFTER_TIMEOUT: Duration = Duration::from_mins(10);
 /// The wait for a container that was paused or stopped to run again.
-const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
+const RESUME_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The content of a note: a group, or a member of a project's group, and its `after` hook.
 type Owed = (GroupKey, Vec<String>);

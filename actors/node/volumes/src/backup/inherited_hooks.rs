@@ -16,7 +16,7 @@ use tokio::time::timeout;
 const OWED_FOR: Millis = Millis::secs(3_600);
 
 /// The longest wait for the services. A hook in one that does not run fails, and says so.
-const START_TIMEOUT: Duration = Duration::from_secs(600);
+const START_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Runs for the life of the daemon.
 pub(crate) async fn pay(volumes: &Volumes) -> ! {

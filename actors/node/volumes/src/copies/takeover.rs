@@ -19,10 +19,10 @@ use tokio::time::timeout;
 const REUSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Only ends the wait for a mark that keeps failing. A slow node would be slower still with a new copy.
-const MARK_TIMEOUT: Duration = Duration::from_secs(300);
+const MARK_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The time after which an old primary without a fingerprint diverges, so that a standby can be filled.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(300);
+const CHECK_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Returns the fingerprint of the standby that a promotion without loss takes. Without one, the old
 /// primary diverges.

@@ -85,7 +85,7 @@ pub(super) struct MeasureParts {
 impl Call for MeasureParts {
     const METHOD: Method = Method::SurveyData;
     /// It lists every file.
-    const TIMEOUT: Duration = Duration::from_secs(600);
+    const TIMEOUT: Duration = Duration::from_mins(10);
     type Reply = Survey;
 }
 
@@ -97,7 +97,7 @@ pub(super) struct ListParts {
 
 impl Call for ListParts {
     const METHOD: Method = Method::SurveyData;
-    const TIMEOUT: Duration = Duration::from_secs(180);
+    const TIMEOUT: Duration = Duration::from_mins(3);
     type Reply = Listing;
 }
 
@@ -132,7 +132,7 @@ pub(super) struct FindRoom {
 
 impl Call for FindRoom {
     const METHOD: Method = Method::SurveyData;
-    const TIMEOUT: Duration = Duration::from_secs(180);
+    const TIMEOUT: Duration = Duration::from_mins(3);
     type Reply = Room;
 }
 

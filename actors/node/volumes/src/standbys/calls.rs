@@ -176,7 +176,7 @@ pub(super) struct ListStandbyParts {
 
 impl Call for ListStandbyParts {
     const METHOD: Method = Method::SurveyData;
-    const TIMEOUT: Duration = Duration::from_secs(180);
+    const TIMEOUT: Duration = Duration::from_mins(3);
     type Reply = SourceParts;
 }
 

@@ -21,7 +21,7 @@ const WAL_ASK_INTERVAL: Duration = Duration::from_secs(2);
 /// The time after which an image is pulled again that `docker image prune` has taken.
 const IMAGE_INTERVAL: Duration = Duration::from_secs(30);
 /// The wait after a pull that has failed, because a registry limits its requests.
-const PULL_RETRY_DELAY: Duration = Duration::from_secs(300);
+const PULL_RETRY_DELAY: Duration = Duration::from_mins(5);
 
 pub(super) async fn run(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> ! {
     tokio::select! {

@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The longest time for the queries to a server that runs. No pause of its group begins meanwhile.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(120);
+const SURVEY_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Asks for the major version of the data in a volume or host directory.
 #[derive(Serialize, Deserialize)]

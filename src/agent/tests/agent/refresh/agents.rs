@@ -7,6 +7,7 @@ use jaco_wire::agent::{
     StandbyState, Task, WalState,
 };
 use rustix::process::{Pid, Signal, kill_process};
+use std::assert_matches;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::ffi::OsStr;
@@ -330,10 +331,10 @@ impl Process {
         let (socket, listener) = daemon.listen();
         let child = agent_command(socket).stdout(Stdio::null()).spawn().expect("the agent starts");
         let (first, _) = listener.accept().expect("the agent connects");
-        assert!(matches!(receive(&first), Some((Request::Task, _))));
+        assert_matches!(receive(&first), Some((Request::Task, _)));
         send(&first, &Reply::Ok(Answer::Task(Box::new(task))), &[]);
         let (pipe, _) = listener.accept().expect("the agent connects");
-        assert!(matches!(receive(&pipe), Some((Request::Pipe, _))));
+        assert_matches!(receive(&pipe), Some((Request::Pipe, _)));
         let watched = duplicate(&first);
         let report_end = report.clone();
         thread::spawn(move || {

@@ -11,6 +11,7 @@ use super::standbys::{PAUSE, delay, scan};
 use jaco_model::{Millis, WallMs};
 use jaco_wire::agent::{ControlQuery, Finding, IdShifts, ScanOrder, StandbyState};
 use rustix::process::{Pid, Signal, kill_process};
+use std::assert_matches;
 use std::fs::{self, Permissions};
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
@@ -198,17 +199,14 @@ impl Trial {
             self.server.signal(if moment == Moment::Pause { Signal::STOP } else { Signal::CONT });
             Ok(())
         });
-        assert!(
-            matches!(finding, Ok(Finding::Quiescent | Finding::Captured { .. })),
-            "{finding:?}"
-        );
+        assert_matches!(finding, Ok(Finding::Quiescent | Finding::Captured { .. }));
     }
 
     /// Waits until the standby has all writes so far by the WAL alone.
     fn await_wal(&mut self) {
         let wanted = WallMs(self.now + STEP_MS);
         for _ in 0..50 {
-            assert!(matches!(self.scan(), Finding::CoveredByWal | Finding::Unchanged));
+            assert_matches!(self.scan(), Finding::CoveredByWal | Finding::Unchanged);
             if self.agents.standby_time() >= Some(wanted) {
                 return;
             }
@@ -371,7 +369,7 @@ fn a_source_from_before_the_last_batch_overwrites_no_standby() {
     let agents = nodes.start_with_wal();
     assert!(agents.scan(&scan(now + STEP_MS)).is_err());
     let (state, rows) = Trial { agents, server, nodes, now }.promote();
-    assert!(matches!(state, StandbyState::Diverged { .. }), "{state:?}");
+    assert_matches!(state, StandbyState::Diverged { .. });
     assert_eq!(rows, "10|10");
 }
 

@@ -10,6 +10,7 @@ use jaco_wire::agent::{
     CloneTask, FeedTask, Finding, KeptParts, MaintainTask, Outcome, ReceivedPlace, Request,
     ScanOrder, StandbyCopies, StandbyState, Task,
 };
+use std::assert_matches;
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
@@ -129,7 +130,7 @@ fn a_clone_keeps_the_files_of_a_standby_that_goes_on() {
     let clones = KEYS.map(place).into();
     let task = CloneTask { marks: Vec::new(), standby: nodes.standby_copies(), clones };
     let outcome = TestDaemon::new().run(Task::Clone(task));
-    assert!(matches!(&outcome, Ok(Outcome::Standby(state)) if *state == whole(1)), "{outcome:?}");
+    assert_matches!(&outcome, Ok(Outcome::Standby(state)) if *state == whole(1));
 
     fs::write(nodes.source("db"), "damaged").unwrap();
     let agents = nodes.start_standby();
@@ -180,7 +181,7 @@ fn a_pause_that_would_be_too_long_is_not_begun() {
     let agents = nodes.fill_standby();
     let short = capturing(2, Capture::Pause { max_pause: Millis(0) });
     let finding = agents.scan_with(&short, &[], |moment| panic!("{moment:?}"));
-    assert!(matches!(finding, Ok(Finding::Failed(fault)) if fault.code == ErrorCode::PauseTooLong));
+    assert_matches!(finding, Ok(Finding::Failed(fault)) if fault.code == ErrorCode::PauseTooLong);
 }
 
 #[test]
@@ -191,7 +192,7 @@ fn a_pause_is_refused_only_after_rehearsals_with_its_weight() {
     agents.take_weight_requests();
     agents.scan(&capturing(2, Capture::Pause { max_pause: Millis(0) })).unwrap();
     let requests = agents.take_weight_requests();
-    assert!(matches!(requests[..], [RaiseWeight, LowerWeight, RaiseWeight, LowerWeight]));
+    assert_matches!(requests[..], [RaiseWeight, LowerWeight, RaiseWeight, LowerWeight]);
 }
 
 #[test]
@@ -229,7 +230,7 @@ fn a_volume_that_was_created_anew_overwrites_no_standby() {
     fs::create_dir(nodes.path("old/data")).unwrap();
     let agents = nodes.start_standby();
     assert!(agents.scan(&scan(2)).is_err());
-    assert!(matches!(nodes.settle(agents), StandbyState::Diverged { time: WallMs(1), .. }));
+    assert_matches!(nodes.settle(agents), StandbyState::Diverged { time: WallMs(1), .. });
     assert_eq!(fs::read(nodes.copy("db")).unwrap(), b"old");
 }
 
@@ -264,7 +265,7 @@ fn a_live_capture_copies_any_files_but_those_of_postgres() {
     );
     nodes.assert_equal();
     fs::write(nodes.source("global/pg_control"), "").unwrap();
-    assert!(matches!(agents.scan(&capturing(3, Capture::Live)), Ok(Finding::Failed(_))));
+    assert_matches!(agents.scan(&capturing(3, Capture::Live)), Ok(Finding::Failed(_)));
     assert_eq!(nodes.settle(agents), whole(2));
 }
 
@@ -289,9 +290,9 @@ fn a_tar_replaces_its_volume_unless_it_is_cut() {
     let tar = tar.unwrap().stdout;
     let into = nodes.sent_places()[0].part.target.clone();
     let order = capturing(2, Capture::Tar { command: Vec::new(), into });
-    assert!(matches!(agents.scan_with(&order, &tar[..5_000], |_| Ok(())), Ok(Finding::Failed(_))));
+    assert_matches!(agents.scan_with(&order, &tar[..5_000], |_| Ok(())), Ok(Finding::Failed(_)));
     assert_eq!(fs::read(nodes.copy("db")).unwrap(), b"old");
-    assert!(matches!(agents.scan_with(&order, &tar, |_| Ok(())), Ok(Finding::Captured { .. })));
+    assert_matches!(agents.scan_with(&order, &tar, |_| Ok(())), Ok(Finding::Captured { .. }));
     assert!(fs::read(nodes.copy("base")).unwrap() == noise(3, 20_000));
     assert!(!nodes.copy("db").try_exists().unwrap());
 }

@@ -110,7 +110,7 @@ pub(super) fn join(globals: &Globals, verb: Join) -> Outcome {
 }
 
 /// A join may have to wait for an election, and a rejoin tries each member to find the leader.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Runs `rejoin`.
 pub(super) fn rejoin(globals: &Globals, verb: &Rejoin) -> Outcome {

@@ -164,6 +164,7 @@ fn format_is_no_file(format: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn export() -> Restore {
         Restore { output: Some("db.tar".to_owned()), ..Restore::default() }
@@ -173,9 +174,9 @@ mod tests {
     fn the_flags_choose_the_action() {
         let dump = Restore { dump: true, at: Some("1h".to_owned()), ..export() };
         let cancel = Restore { cancel: true, ..Restore::default() };
-        assert!(matches!(dump.action(), Ok(Action::Export(Export { dump: true, .. }))));
-        assert!(matches!(cancel.action(), Ok(Action::Cancel)));
-        assert!(matches!(Restore::default().action(), Ok(Action::Replace(_))));
+        assert_matches!(dump.action(), Ok(Action::Export(Export { dump: true, .. })));
+        assert_matches!(cancel.action(), Ok(Action::Cancel));
+        assert_matches!(Restore::default().action(), Ok(Action::Replace(_)));
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::{Cluster, Node};
 const DIRECTORY: &str = "/srv/site";
 
 /// Timeout for the first copy of a volume, which may have hundreds of thousands of files.
-const FIRST_COPY_TIMEOUT: Duration = Duration::from_secs(1200);
+const FIRST_COPY_TIMEOUT: Duration = Duration::from_mins(20);
 
 /// The place of `standby` and `backup` in the compose file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

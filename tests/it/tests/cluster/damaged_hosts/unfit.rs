@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::ALL;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const DOMAIN: &str = "shop.test";
 
 /// The first leader, whose data directory is on a small disk.

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::{HOLDER, PRIMARY, THIRD, open, protect};
 
 /// The wait of `auto` after a boot.
-const AFTER_BOOT: Duration = Duration::from_secs(600);
+const AFTER_BOOT: Duration = Duration::from_mins(10);
 
 /// Longer than the interval at which a standby's node notes its age.
 const NOTE_TIME: Duration = Duration::from_secs(6);

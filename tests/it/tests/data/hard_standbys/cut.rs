@@ -19,7 +19,7 @@ use crate::{HOLDER, NODES, PRIMARY, THIRD, copy_entries, directory_of, open, pro
 /// The time from the last renewal of a lease to the kill.
 const LEASE: Duration = Duration::from_secs(45);
 
-const AFTER: Duration = Duration::from_secs(60);
+const AFTER: Duration = Duration::from_mins(1);
 
 /// The longest time from the end of `after` to the first commit.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);

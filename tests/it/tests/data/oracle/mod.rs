@@ -26,7 +26,7 @@ const CLIENT: usize = 2;
 const BATCH: u64 = 5;
 const PROJECTS_IN_CI: u64 = 3;
 
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// The counts of a test, and the mounts that were lost without a word.
 #[derive(Default)]

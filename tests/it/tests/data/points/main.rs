@@ -17,7 +17,7 @@ const POINTS: usize = 50;
 const IMAGE: &str = "points:dev";
 
 /// Timeout for a program to create its data.
-const READY_TIMEOUT: Duration = Duration::from_secs(120);
+const READY_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The name of each service and its volume, and the interpreter and text of its script.
 const PROGRAMS: [(&str, &str, &str); 4] = [

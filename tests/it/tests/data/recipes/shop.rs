@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::server::Server;
 
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Most polls start a process in a container.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

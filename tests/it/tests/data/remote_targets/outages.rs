@@ -26,7 +26,7 @@ const OVERHEAD_BYTES: u64 = 256 << 10;
 /// The packs that an agent uploads at the same time.
 const UPLOADS: usize = 4;
 
-const OUTAGE: Duration = Duration::from_secs(60);
+const OUTAGE: Duration = Duration::from_mins(1);
 
 const BACK_UP: [&str; 3] = ["volume", "backup", "shop/db"];
 

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 pub(crate) const OBSERVER: usize = 2;
 
 /// Timeout for all standbys to be filled, or to be promoted.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(300);
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(5);
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -22,7 +22,7 @@ const ROUNDS: [(Event, Chore); 3] = [
 /// The longest time between the start of that chore and the loss.
 const CHORE_TIME: Duration = Duration::from_secs(3);
 
-const AFTER: Duration = Duration::from_secs(60);
+const AFTER: Duration = Duration::from_mins(1);
 
 /// One loss of the databases' host.
 struct Loss {

@@ -25,7 +25,7 @@ use jaco_it::{Node, list};
 use jaco_lab::until;
 use serde_json::Value;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Returns the backups of a data group as its target has them, oldest first.
 fn backups(node: &Node, group: &str) -> Result<Vec<Value>> {

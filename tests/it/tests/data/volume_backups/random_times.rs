@@ -26,7 +26,7 @@ const TIMES: usize = 10;
 /// The least length of a history, in seconds. It takes two backups.
 const LENGTH_MIN: u64 = 40;
 
-const HISTORY_TIMEOUT: Duration = Duration::from_secs(600);
+const HISTORY_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Each listing starts an agent.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);

@@ -71,7 +71,7 @@ fn deploy_a_site(laptop: &BareLaptop<'_>) -> Result<()> {
     }
     for node in ["node-1", "node-2", "node-3"] {
         let visit = format!("curl --fail --max-time 10 --connect-to ::{node}: https://{DOMAIN}");
-        until_every(&visit, Duration::from_secs(300), Duration::from_millis(500), || {
+        until_every(&visit, Duration::from_mins(5), Duration::from_millis(500), || {
             Ok((laptop.run(&visit)?.code == Some(0)).then_some(()))
         })?;
     }

@@ -25,7 +25,7 @@ use self::jobs_and_backups::Ledger;
 
 /// Members compare state hashes at every log index that is a multiple of this.
 const CHECKPOINT: u64 = 1_024;
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Commands of every release whose JSON may only grow.
 const READS: [&[&str]; 8] = [

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::{IMAGE, service};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(crate) fn check(c: &Cluster) -> Result<()> {
     let placed = |mut more: Value| {

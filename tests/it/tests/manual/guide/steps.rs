@@ -118,6 +118,7 @@ fn continues(command: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn run(line: usize, command: &str, expected: &[&str]) -> Step {
         let expected = expected.iter().map(ToString::to_string).collect();
@@ -156,7 +157,7 @@ mod tests {
     fn a_file_needs_no_extension() {
         for name in ["Dockerfile", "api/Dockerfile"] {
             let steps = of_page(&format!("```dockerfile\n# {name}\n```\n")).unwrap();
-            assert!(matches!(&steps[0].action, Action::Save { file, .. } if file == name));
+            assert_matches!(&steps[0].action, Action::Save { file, .. } if file == name);
         }
     }
 

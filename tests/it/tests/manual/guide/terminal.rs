@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use jaco_lab::{Host, Tmux, until, until_true};
 
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Wide enough that the terminal breaks no line. `terminal.sh` sets the width that programs see.
 const COLUMNS: u16 = 1000;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::{pause, repeat_during, unix_ms};
 use jaco_lab::{Host, output, until_true};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 const INTERVAL: Duration = Duration::from_millis(100);
 

@@ -13,7 +13,7 @@ use jaco_it::{Node, Run, probe};
 use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Fails on a machine whose disk is so short that a node would drop its kept logs.
 pub(crate) fn check_free_disk(node: &Node) -> Result<()> {

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::events::{Period, find, has_event, timed};
 
-const TIMEOUT: Duration = Duration::from_secs(240);
+const TIMEOUT: Duration = Duration::from_mins(4);
 const IMAGE: &str = "site:1";
 const DISK_BYTES: u64 = 1_000 << 20;
 const LIMIT_BYTES: u64 = 128 << 20;

@@ -12,7 +12,7 @@ use jaco_it::{Cluster, Node, Run, Stack, probe, with_cluster};
 use jaco_lab::{output, until_true};
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An environment value and a query, which no span may hold.
 const PRIVATE: &str = "s3cret-of-the-shop";

@@ -8,7 +8,7 @@ use jaco_it::{ALL, Cluster, Run, list, row_of, with_cluster};
 use jaco_lab::until_true;
 
 /// Longer than the 30 s for which a starting daemon waits for a leader.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 #[test]
 fn a_cluster_returns_with_its_addresses() -> Result<()> {

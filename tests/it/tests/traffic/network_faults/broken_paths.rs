@@ -7,7 +7,7 @@ use jaco_it::{ALL, Cluster, probe, with_cluster};
 use jaco_lab::{until, until_true};
 use serde_json::json;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 #[test]
 fn replicas_and_the_lead_leave_a_broken_path() -> Result<()> {

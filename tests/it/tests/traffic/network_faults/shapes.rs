@@ -22,7 +22,7 @@ const ALL: [usize; 3] = [FIRST, SECOND, REMOTE];
 
 const PAGE: &str = "reference/vpn.md";
 const LARGE_BYTES: usize = 100_000;
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[test]

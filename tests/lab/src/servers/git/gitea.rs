@@ -17,7 +17,7 @@ use crate::hosts::ssh::generate_key;
 use crate::run::{output, run};
 use crate::{Program, Server, reserve_port, until};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Gitea refuses to run as root.
 const NOBODY: u32 = 65_534;

@@ -16,7 +16,7 @@ use crate::{Server, reserve_port, until_true};
 
 const WEB_SERVER: &str = include_str!("git_web_server.py");
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A server with and without TLS. Its repositories and their work trees are removed on drop.
 #[derive(Debug)]

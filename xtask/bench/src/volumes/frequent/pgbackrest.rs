@@ -27,7 +27,7 @@ const RESTORED: &str = "restored";
 /// The containers share the host's network.
 const PORT: u16 = 5433;
 
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(10);
 
 pub(super) struct PgBackRest {
     host: Host,

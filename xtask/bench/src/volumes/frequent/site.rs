@@ -30,7 +30,7 @@ for number in itertools.count():
 ";
 
 /// It includes a full backup.
-const BACKUP_TIMEOUT: Duration = Duration::from_secs(900);
+const BACKUP_TIMEOUT: Duration = Duration::from_mins(15);
 
 const STATUS_POLL: Duration = Duration::from_millis(250);
 

@@ -18,7 +18,7 @@ use super::Scale;
 use crate::{Figure, Goal, Reporter};
 
 /// Timeout for a peer's replica to be made or rewound.
-const PEER_LIMIT: Duration = Duration::from_secs(300);
+const PEER_LIMIT: Duration = Duration::from_mins(5);
 
 /// The longest commit during a recovery point or an upgrade, in seconds.
 const PLANNED_WAIT: Goal = Goal::AtMost(1.0);

@@ -109,7 +109,7 @@ fn a_rate_limit_puts_the_account_on_hold() {
             kind: "rateLimited".to_owned(),
             detail: "too many".to_owned(),
             status: 429,
-            retry_after: Some(Duration::from_secs(5 * 3600)),
+            retry_after: Some(Duration::from_hours(5)),
         })),
         _ => None,
     };
@@ -132,7 +132,8 @@ fn failed_validations_are_tried_at_growing_intervals() {
     };
     world.run_for(3 * DAY);
     let times = world.order_times();
-    let gaps: Vec<u64> = times.windows(2).map(|pair| (pair[1] - pair[0]) / 60_000).collect();
+    let gaps: Vec<u64> =
+        times.array_windows().map(|[earlier, later]| (later - earlier) / 60_000).collect();
     assert_eq!(gaps[..4], [15, 30, 60, 60], "{gaps:?}");
     assert_eq!(gaps.last(), Some(&360), "{gaps:?}");
 }

@@ -95,7 +95,7 @@ fn ari_polls_follow_retry_after() {
     world.override_response = |call, _| match call {
         Call::RenewalInfo { .. } => Some(Err(CallFailure::Transport {
             detail: "reset".to_owned(),
-            retry_after: Some(std::time::Duration::from_secs(2 * 3600)),
+            retry_after: Some(std::time::Duration::from_hours(2)),
         })),
         _ => None,
     };

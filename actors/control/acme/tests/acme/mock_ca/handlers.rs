@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-const LIFETIME: Duration = Duration::from_secs(90 * 86_400);
+const LIFETIME: Duration = Duration::from_hours(90 * 24);
 
 pub(super) struct Request {
     pub(super) kind: Endpoint,

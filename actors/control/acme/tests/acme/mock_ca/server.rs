@@ -12,7 +12,7 @@ use std::time::Duration;
 type Stream = BufReader<StreamOwned<ServerConnection, TcpStream>>;
 
 /// Ends the thread of an idle connection.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(super) fn serve(listener: TcpListener, pki: Arc<Pki>, shared: Arc<Shared>) {
     std::thread::spawn(move || {

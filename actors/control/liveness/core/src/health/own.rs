@@ -26,7 +26,7 @@ const DISK_SUSPECT_AFTER: Duration = Duration::from_secs(5);
 const OVERLOADED_HANGS_AFTER: Duration = Duration::from_secs(100);
 
 /// A standstill of this length on a working disk is taken for a hang of the daemon itself.
-const RESTART_AFTER: Duration = Duration::from_secs(120);
+const RESTART_AFTER: Duration = Duration::from_mins(2);
 
 /// An attempt at something that every host must be able to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Clusters that grow, shrink and replace members by their roster.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_kit_core::{Core, OpId};
@@ -105,10 +106,10 @@ fn a_joiner_causes_one_snapshot_at_a_time_and_a_failed_one_is_repeated_later() {
     cluster.step(1, Input::SnapshotFailed { at });
     assert!((0..9).all(|_| begun(&mut cluster).is_empty()), "repeated within a second");
     let second = begun(&mut cluster);
-    assert!(matches!(second[..], [Input::SnapshotTaken { .. }]));
+    assert_matches!(second[..], [Input::SnapshotTaken { .. }]);
     assert!(begun(&mut cluster).is_empty());
     cluster.step_all(1, second);
-    assert!(matches!(begun(&mut cluster)[..], [Input::SnapshotLoaded { .. }]));
+    assert_matches!(begun(&mut cluster)[..], [Input::SnapshotLoaded { .. }]);
 }
 
 #[test]
@@ -117,7 +118,7 @@ fn a_request_during_a_snapshot_leaves_no_work_behind() {
     cluster.join(2);
     // The joiner replies to each heartbeat, and each reply requests the snapshot again.
     let taken: Vec<Input> = (0..5).flat_map(|_| tick_without_snapshots(&mut cluster)).collect();
-    assert!(matches!(taken[..], [Input::SnapshotTaken { .. }]));
+    assert_matches!(taken[..], [Input::SnapshotTaken { .. }]);
     cluster.step_all(1, taken);
     let is_taken = |reply: &Input| matches!(reply, Input::SnapshotTaken { .. });
     assert!(!cluster.node(1).replies.iter().any(is_taken), "the same snapshot is taken again");

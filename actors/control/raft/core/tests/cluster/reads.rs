@@ -24,7 +24,7 @@ fn a_sole_voter_answers_after_the_write_before_it() {
     assert!(applied < answered, "{effects:?}");
     cluster.node(1).run(effects);
     assert!(cluster.node(1).reads.contains_key(&read));
-    let snapshot = Mono(0).plus(Duration::from_secs(60 * 60));
+    let snapshot = Mono(0).plus(Duration::from_hours(1));
     assert_eq!(cluster.node(1).core.deadline(), Some(snapshot), "nothing else to wait for");
 }
 

@@ -175,7 +175,7 @@ impl Cluster {
             last_op: 0,
             leaders: BTreeMap::new(),
             change: Box::new(change),
-            roster: Roster { members: Vec::new(), voter_replace_after: Duration::from_secs(300) },
+            roster: Roster { members: Vec::new(), voter_replace_after: Duration::from_mins(5) },
             acknowledged: Vec::new(),
             acknowledged_ops: BTreeSet::new(),
             texts: BTreeMap::new(),

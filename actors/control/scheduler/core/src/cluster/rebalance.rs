@@ -33,10 +33,10 @@ const RELIEF_MIN: u64 = 10 * PERCENT;
 /// Minimum age of an instance before it can be moved.
 const REPLICA_COOLDOWN_MS: u64 = 600_000;
 /// Minimum time between two moves to the same node.
-const NODE_COOLDOWN: Duration = Duration::from_secs(120);
+const NODE_COOLDOWN: Duration = Duration::from_mins(2);
 
 /// The time between two audit events for the same node and reason.
-const SKIP_AUDIT_EVERY: Duration = Duration::from_secs(600);
+const SKIP_AUDIT_EVERY: Duration = Duration::from_mins(10);
 
 /// Reasons for skipping a move, in the order in which they are checked. The audit log records the
 /// furthest check that any replica reached.

@@ -24,7 +24,7 @@ use jaco_state::State;
 use std::time::Duration;
 
 /// Maximum duration of an image pull.
-const PULL_DEADLINE: Duration = Duration::from_secs(600);
+const PULL_DEADLINE: Duration = Duration::from_mins(10);
 
 /// The time that the engine has to start a process, however short `start_limit` is. It is longer
 /// than the detection of a defect, such as a hanging disk.

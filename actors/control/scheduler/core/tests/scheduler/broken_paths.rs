@@ -75,7 +75,7 @@ fn replicas_without_data_leave_the_avoided_end_and_return() {
     world.pass();
     assert_eq!(count_on(&world, "shop-web", ""), 4, "the successor starts first");
     world.converge();
-    world.advance(Duration::from_secs(600));
+    world.advance(Duration::from_mins(10));
     deploy(&mut world, "blog", "web replicas=3");
     assert_eq!(count_on(&world, "", "@c"), 1, "{:?}", world.placed());
     assert_eq!(count_on(&world, "shop-pinned-0.g1", "@c"), 1);
@@ -85,7 +85,7 @@ fn replicas_without_data_leave_the_avoided_end_and_return() {
     cut(&mut world, Mesh, "");
     world.converge();
     assert_eq!(count_on(&world, "shop-web", "@c"), 0, "the path may break again");
-    world.advance(Duration::from_secs(300));
+    world.advance(Duration::from_mins(5));
     world.converge();
     assert_eq!(count_on(&world, "shop-web", "@c"), 1);
 }
@@ -97,7 +97,7 @@ fn replicas_stay_within_reach_of_their_data_on_the_avoided_end() {
     deploy(&mut world, "shop", "db volume=data hosts=c; web replicas=3");
     assert_eq!(cut(&mut world, Mesh, "b-c"), "c");
     world.converge();
-    world.advance(Duration::from_secs(600));
+    world.advance(Duration::from_mins(10));
     world.converge();
     assert_eq!(count_on(&world, "shop-web", "@a"), 3, "{:?}", world.placed());
 }

@@ -296,7 +296,7 @@ fn a_start_first_update_that_never_gets_ready_is_rolled_back() {
         .unwrap();
     for _ in 0..4 {
         site.world.pass();
-        site.world.advance(Duration::from_secs(3_600));
+        site.world.advance(Duration::from_hours(1));
     }
     assert!(site.world.state.current(&shop()).unwrap().restored_from.is_some());
     assert_eq!(site.world.placed(), before);

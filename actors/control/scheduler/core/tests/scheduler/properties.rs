@@ -254,7 +254,7 @@ fn check_floor(before: &State, after: &State, steps: &[&Step]) {
 
 #[test]
 fn the_feature_level_rises_a_day_after_the_last_node_is_upgraded() {
-    const HOUR: Duration = Duration::from_secs(3_600);
+    const HOUR: Duration = Duration::from_hours(1);
     let mut world = World::new(2);
     let cluster = world.state.cluster.as_deref().unwrap().clone();
     world.state.cluster = Some(Arc::new(ClusterMeta { feature_level: 1, ..cluster }));

@@ -49,9 +49,9 @@ impl State {
             let fits = net.trunc() == *net && pool.contains(net);
             ensure(fits, ADDRESSES, || format!("{net} is not an aligned part of {pool}"))?;
         }
-        for pair in taken.windows(2) {
-            let apart = pair[0].broadcast() < pair[1].network();
-            ensure(apart, ADDRESSES, || format!("{} and {} overlap", pair[0], pair[1]))?;
+        for [lower, higher] in taken.array_windows() {
+            let apart = lower.broadcast() < higher.network();
+            ensure(apart, ADDRESSES, || format!("{lower} and {higher} overlap"))?;
         }
         Ok(())
     }

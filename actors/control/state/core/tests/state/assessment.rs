@@ -10,6 +10,7 @@ use jaco_queries::quorum_lost;
 use jaco_reports::{Goal, without_leader};
 use jaco_state::{DeploymentStatus, State, Verdict, assess, deployment_status};
 use jaco_views::WaitFor;
+use std::assert_matches;
 use std::sync::Arc;
 
 /// The deployment `shop` on one node, with one slot for each service.
@@ -168,17 +169,15 @@ fn a_dependent_makes_progress_only_while_its_dependency_does() {
     shop.report("db", Starting, |_| {});
     let unmet = jaco_state::dependency_met(&shop.0, &"shop".into(), &web.depends_on[0]);
     shop.explain("web", unmet.expect_err("db is not ready"));
-    assert!(matches!(shop.verdict("web"), Verdict::Progressing(Some(_))));
+    assert_matches!(shop.verdict("web"), Verdict::Progressing(Some(_)));
 
     let sick = Fault::new(ErrorCode::Unhealthy, "its healthcheck fails: no curl");
     shop.report("db", Starting, |report| report.fault = Some(sick));
-    assert!(
-        matches!(shop.verdict("web"), Verdict::Stuck(fault) if fault.message.ends_with("no curl"))
-    );
+    assert_matches!(shop.verdict("web"), Verdict::Stuck(fault) if fault.message.ends_with("no curl"));
     shop.report("db", Failed, |_| {});
-    assert!(matches!(shop.verdict("web"), Verdict::Failed(_)));
+    assert_matches!(shop.verdict("web"), Verdict::Failed(_));
     shop.report("db", Running, |_| {});
-    assert!(matches!(shop.verdict("web"), Verdict::Progressing(_)));
+    assert_matches!(shop.verdict("web"), Verdict::Progressing(_));
 }
 
 #[test]

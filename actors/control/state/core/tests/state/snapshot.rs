@@ -8,6 +8,7 @@ use jaco_fixtures::golden;
 use jaco_model::command::Command;
 use jaco_model::level;
 use jaco_state::{Section, SnapshotError, State};
+use std::assert_matches;
 
 /// A script that populates every section of format 5.
 const HISTORY: &str = "\
@@ -145,7 +146,7 @@ fn format_8_omits_empty_sections() {
     assert!(sections.iter().all(|section| section.count > 0), "a section is empty");
     sections[2].name = "backups".to_owned();
     let newer = State::from_sections(&sections).unwrap_err();
-    assert!(matches!(newer, SnapshotError::UnknownSection(name) if name == "backups"));
+    assert_matches!(newer, SnapshotError::UnknownSection(name) if name == "backups");
 }
 
 #[test]
@@ -213,11 +214,11 @@ fn invalid_snapshots_are_rejected() {
     };
     let header = br#"{"format":9,"applied_index":1,"more":true}"#;
     let newer = rejected(&|sections| sections[0].bytes = header.to_vec());
-    assert!(matches!(newer, SnapshotError::UnknownVersion(9)), "{newer}");
+    assert_matches!(newer, SnapshotError::UnknownVersion(9));
     let missing = rejected(&|sections| drop(sections.remove(4)));
-    assert!(matches!(missing, SnapshotError::MissingSection("revisions")), "{missing}");
+    assert_matches!(missing, SnapshotError::MissingSection("revisions"));
     let extra = rejected(&|sections| sections[4].name = "secrets".to_owned());
-    assert!(matches!(extra, SnapshotError::UnknownSection(name) if name == "secrets"));
+    assert_matches!(extra, SnapshotError::UnknownSection(name) if name == "secrets");
     let count = rejected(&|sections| sections[2].count = 9);
     assert_eq!(count.to_string(), "section nodes has 1 lines instead of 9");
     let torn = rejected(&|sections| {
@@ -226,6 +227,6 @@ fn invalid_snapshots_are_rejected() {
     });
     assert_eq!(torn.to_string(), "line 1 of section nodes is unreadable");
     let early = rejected(&|sections| sections[4].name = "keyring".to_owned());
-    assert!(matches!(early, SnapshotError::UnknownSection(name) if name == "keyring"));
+    assert_matches!(early, SnapshotError::UnknownSection(name) if name == "keyring");
     assert!(State::from_sections(&[]).is_err());
 }

@@ -205,5 +205,5 @@ fn longest_gap_ms(backup: &BackupSpec, now: WallMs) -> u64 {
     let times =
         std::iter::successors(timetable.next_after(now), |time| timetable.next_after(*time));
     let times = Vec::from_iter(times.take(TIMES_COMPARED));
-    times.windows(2).map(|pair| pair[1].0 - pair[0].0).max().unwrap_or(u64::MAX)
+    times.array_windows().map(|[earlier, later]| later.0 - earlier.0).max().unwrap_or(u64::MAX)
 }

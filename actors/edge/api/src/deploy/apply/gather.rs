@@ -33,7 +33,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for an apply that lowers `backup.keep`.
 const FORECAST_TIMEOUT: Duration = Duration::from_secs(15);
 /// A person's apply waits this long for the images that may keep their data elsewhere.
-const PULL_TIMEOUT: Duration = Duration::from_secs(60);
+const PULL_TIMEOUT: Duration = Duration::from_mins(1);
 /// Replaces each of these limits in a preview, which a person waits for.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
 /// The longest delay of a rollback by the nodes that have its images.

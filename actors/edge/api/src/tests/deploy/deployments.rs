@@ -14,6 +14,7 @@ use jaco_endpoints::{
 use jaco_fixtures::{self as fixtures, data};
 use jaco_model::ErrorCode;
 use jaco_model::entity::{AuditType, Role, VolumeCopy};
+use std::assert_matches;
 use std::sync::Arc;
 
 fn scale(deployment: &str, service: &str, replicas: u32) -> Scale {
@@ -148,7 +149,7 @@ async fn a_wait_ends_with_its_timeout_or_with_a_newer_revision() {
     };
     assert_eq!(ended_with(last), ErrorCode::WaitTimeout);
 
-    assert!(matches!(endless.next().await, Some(Progress::Step { .. })));
+    assert_matches!(endless.next().await, Some(Progress::Step { .. }));
     server.apply("nginx:2").await;
     assert_eq!(ended_with(endless.next().await), ErrorCode::Conflict);
     assert_eq!(endless.next().await, None);

@@ -9,6 +9,7 @@ use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
 use jaco_queries::stopped_services;
+use std::assert_matches;
 
 fn stop(name: &str, services: &[&str]) -> StopServices {
     let services = services.iter().map(|service| (*service).to_owned()).collect();
@@ -38,13 +39,13 @@ async fn a_stopped_deployment_keeps_its_count_and_route_until_an_apply_starts_it
         let query = WaitQuery { goal, ..WaitQuery::default() };
         server.lines(Wait { name: "shop".into(), query }).await.next().await.unwrap()
     };
-    assert!(matches!(wait(WaitFor::Stopped).await, Progress::Reached { .. }));
+    assert_matches!(wait(WaitFor::Stopped).await, Progress::Reached { .. });
     let Progress::Ended { error, .. } = wait(WaitFor::Active).await else { panic!("it waits") };
     assert_eq!(error.code, ErrorCode::Stopped);
 
     let applied = server.apply("nginx:1").await;
     assert_eq!((applied.changed, applied.started), (false, vec!["web".to_owned()]));
-    assert!(matches!(wait(WaitFor::Stopped).await, Progress::Ended { .. }));
+    assert_matches!(wait(WaitFor::Stopped).await, Progress::Ended { .. });
 }
 
 #[actix_web::test]

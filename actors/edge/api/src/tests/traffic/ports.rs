@@ -9,6 +9,7 @@ use jaco_model::command::Command;
 use jaco_model::entity::{EntryHost, InstanceState, RoutePorts};
 use jaco_model::{ErrorCode, WallMs};
 use jaco_why::{BindFailure, ClosedSocket, ListenerStatus};
+use std::assert_matches;
 
 /// Without replicas, the service has reached its goal at once.
 const SHOP: &str = "services: {web: {image: web, ports: ['22:80'], deploy: {replicas: 0}}}";
@@ -59,9 +60,7 @@ async fn a_port_that_all_nodes_lack_fails_until_it_is_free() {
     assert_eq!(server.call(ListDeployments {}).await.unwrap()[0].state, state);
 
     server.daemon.listeners.lock().unwrap().clear();
-    assert!(
-        matches!(wait(&server).await, Progress::Reached { warnings, .. } if warnings.is_empty())
-    );
+    assert_matches!(wait(&server).await, Progress::Reached { warnings, .. } if warnings.is_empty());
     assert_eq!(status(&server).await.deployments[0].state, DeploymentState::Active);
 }
 

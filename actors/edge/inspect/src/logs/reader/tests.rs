@@ -5,6 +5,7 @@ use crate::LogQuery;
 use futures_util::{StreamExt, stream};
 use jaco_runtime::LogError;
 use proptest::prelude::*;
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -315,7 +316,7 @@ fn damage_is_named_once_and_only_if_it_follows_the_position() {
     follower.read();
     assert_eq!(follower.numbers, [0, 1]);
     let warning = format!("may be missing after {}: damaged", timestamp(WallMs(1_000)));
-    assert!(matches!(&follower.warnings[..], [only] if only.ends_with(&warning)));
+    assert_matches!(&follower.warnings[..], [only] if only.ends_with(&warning));
 }
 
 #[test]

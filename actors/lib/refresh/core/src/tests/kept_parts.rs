@@ -6,6 +6,7 @@ use crate::{Destination, EntryPath, History, HistoryFiles, Ledger};
 use crate::{SourceSide, StandbySide, WorkFile};
 use jaco_model::{Fault, WallMs};
 use jaco_wire::agent::{Finding, StandbyState};
+use std::assert_matches;
 
 /// Returns a source and its copies, whose standby has ended with WAL that is `lead` counts ahead.
 fn handed_over(lead: u64) -> Result<(Disk, Disk), Fault> {
@@ -58,6 +59,6 @@ fn neither_an_emptied_nor_an_older_source_overwrites_a_kept_part() {
     for (mut source, mut copy) in [emptied, older] {
         connect(&mut source, &mut copy).unwrap_err();
         let state = Ledger::settle(&mut copy, None).unwrap().state();
-        assert!(matches!(state, StandbyState::Diverged { .. }), "{state:?}");
+        assert_matches!(state, StandbyState::Diverged { .. });
     }
 }

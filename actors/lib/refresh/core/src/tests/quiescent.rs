@@ -9,6 +9,7 @@ use crate::{
 };
 use jaco_model::{Fault, WallMs};
 use jaco_wire::agent::{Finding, WalCutoff};
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 const FIRST: WallMs = WallMs(1_000);
@@ -141,7 +142,7 @@ fn after_an_abort_only_a_foreign_change_takes_the_database_from_its_wal() {
         let comparison = site.agents.source_side.compare(&site.source, &[path("db")]).unwrap();
         assert_eq!(comparison == Comparison::CoveredByWal, !is_changed);
         let states = [site.after("upload", b"new")];
-        assert!(matches!(site.attempt(&states, &[path("db")]), Ok(Attempt::Sent)));
+        assert_matches!(site.attempt(&states, &[path("db")]), Ok(Attempt::Sent));
         assert_eq!(site.copy.contents() == site.source.contents(), is_changed);
     }
 }
@@ -159,8 +160,8 @@ fn a_further_attempt_flushes_only_the_files_that_have_changed_again() {
     let Standby { source_side, pipe, .. } = &mut site.agents;
     let point = source_side.begin_quiescent(Listing::of(&source).unwrap(), &[]).unwrap();
     let mut attempt = || source_side.attempt(&point, &source, &mut || {}, pipe);
-    assert!(matches!(attempt(), Ok(Attempt::Disturbed(_))));
-    assert!(matches!(attempt(), Ok(Attempt::Sent)));
+    assert_matches!(attempt(), Ok(Attempt::Disturbed(_)));
+    assert_matches!(attempt(), Ok(Attempt::Sent));
 }
 
 #[test]
@@ -170,7 +171,7 @@ fn a_busy_file_needs_no_quiescence_during_the_full_listings() {
     // The two short listings, the flush and the reading.
     states.extend(vec![site.after("log", b"two"); 4]);
     states.push(site.after("log", b"end"));
-    assert!(matches!(site.attempt(&states, &[]), Ok(Attempt::Sent)));
+    assert_matches!(site.attempt(&states, &[]), Ok(Attempt::Sent));
     assert!(site.copy.contents() == states[1].contents());
 }
 
@@ -272,7 +273,7 @@ fn a_point_of_the_files_leaves_a_busy_database_its_point_and_its_wal() {
     let mut site = Site::new();
     write(&mut site.source, "upload", b"new");
     let states = Vec::from_iter((0..8).map(|count| site.after("db/table", &[count])));
-    assert!(matches!(site.attempt(&states, &[path("db")]), Ok(Attempt::Sent)));
+    assert_matches!(site.attempt(&states, &[path("db")]), Ok(Attempt::Sent));
     site.copy.crash(1);
     let ledger = Ledger::settle(&mut site.copy, None).unwrap();
     let point = ledger.point().unwrap();
@@ -288,7 +289,7 @@ fn a_new_configuration_or_a_link_into_the_database_needs_a_point_of_all_files() 
         let mut site = Site::new();
         site.source.change(&path(name), &Change::Create(kind)).unwrap();
         let states = [site.after("db/table", b"new")];
-        assert!(matches!(site.attempt(&states, &[path("db")]), Ok(Attempt::Sent)));
+        assert_matches!(site.attempt(&states, &[path("db")]), Ok(Attempt::Sent));
         assert!(site.copy.contents() == site.source.contents(), "{name}");
         assert_eq!(site.agents.standby_side.ledger().point().unwrap().time, SECOND);
     }

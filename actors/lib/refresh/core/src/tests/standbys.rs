@@ -7,6 +7,7 @@ use crate::{Change, Comparison, History, Inheritance, Kind, Ledger, Receiver, Sc
 use crate::{EntryPath, Files, Listed, OpenFile, StandbySide, Timing, WorkFile};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_wire::agent::{Finding, PassKind, StandbyState};
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const FIRST: WallMs = WallMs(1_000);
@@ -270,7 +271,7 @@ fn a_damaged_journal_leaves_the_last_point_or_a_standby_that_says_so() {
         } else if state == whole(SECOND) {
             assert!(group.is_equal());
         } else {
-            assert!(matches!(settled(&mut group.copy), StandbyState::Damaged(_)));
+            assert_matches!(settled(&mut group.copy), StandbyState::Damaged(_));
             assert!(Group::of(group.source, group.copy).is_err());
             n_damaged += 1;
         }
@@ -301,7 +302,7 @@ fn a_source_that_is_empty_or_from_an_old_image_overwrites_nothing() {
         assert!(Standby::connect(&mut source, &mut copy, 5_000).is_err());
         // Not even the right source may refresh it now.
         assert!(Standby::connect(&mut group.source, &mut copy, 5_000).is_err());
-        assert!(matches!(settled(&mut copy), StandbyState::Diverged { time: SECOND, .. }));
+        assert_matches!(settled(&mut copy), StandbyState::Diverged { time: SECOND, .. });
         assert!(copy.contents() == group.source.contents());
     }
 }
@@ -312,7 +313,7 @@ fn an_emptied_standby_is_damaged() {
     for name in ["one", "two"] {
         group.copy.change(&path(name), &Change::Remove).unwrap();
     }
-    assert!(matches!(settled(&mut group.copy), StandbyState::Damaged(_)));
+    assert_matches!(settled(&mut group.copy), StandbyState::Damaged(_));
 }
 
 #[test]

@@ -12,7 +12,7 @@ const ENTRIES_MAX: usize = 10_000;
 /// Maximum total size of all entries.
 const BYTES_MAX: usize = 16 << 20;
 /// Time past its TTL during which an entry is served if all upstream resolvers fail.
-const STALE_FOR: Duration = Duration::from_secs(600);
+const STALE_FOR: Duration = Duration::from_mins(10);
 
 /// Identifies a cached reply. The key includes the upstream resolvers, because different resolvers
 /// may give different answers (split horizon).

@@ -2,6 +2,7 @@
 
 use crate::world::{DB, DEV, LEDGER, WEB, container, resolve, service, zone_input, zones};
 use jaco_dns_core::{Explanation, Zones, explain};
+use std::assert_matches;
 use std::net::Ipv4Addr;
 
 const SOA_ZONE: &str = "SOA jaco.internal. serial=77 min=1 ttl=1";
@@ -285,7 +286,7 @@ fn explanations_match_the_answers() {
     assert_eq!(explained(WEB, "book.ledger"), Explanation::NxDomain);
     assert_eq!(explained(WEB, "example.org"), Explanation::Forward(None));
     let own = explained(DEV, "example.org");
-    assert!(matches!(&own, Explanation::Forward(Some(list)) if list.len() == 1), "{own:?}");
+    assert_matches!(&own, Explanation::Forward(Some(list)) if list.len() == 1);
     let Explanation::Services(targets) = explained(DB, "_http._tcp.web") else {
         panic!("no ports")
     };

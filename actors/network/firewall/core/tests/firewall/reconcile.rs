@@ -3,6 +3,7 @@
 use crate::fixture::{add_scope, block, example, host};
 use crate::world::World;
 use jaco_firewall_core::{FlowFilter, Input, Isolation, Policy, Reason, Report, Ruleset, ruleset};
+use std::assert_matches;
 use std::sync::Arc;
 
 fn started(policy: &Policy) -> World {
@@ -26,7 +27,7 @@ fn startup_reads_writes_and_runs_the_self_test() {
     let mut world = started(&example());
     assert_eq!(kinds(&mut world), ["read", "write", "read"]);
     assert_eq!(world.reports, [Report::Isolation(Isolation::Available)]);
-    assert!(matches!(world.ended.as_slice(), [FlowFilter::Forbidden(_)]));
+    assert_matches!(world.ended.as_slice(), [FlowFilter::Forbidden(_)]);
 }
 
 #[test]
@@ -77,7 +78,7 @@ fn a_flushed_table_is_restored_and_forbidden_connections_end() {
     assert_eq!(world.table, Some(ruleset(&example())));
     assert!(world.core.isolation().is_available());
     assert_eq!(kinds(&mut world), ["read", "write", "read"]);
-    assert!(matches!(world.ended.as_slice(), [FlowFilter::Forbidden(_)]));
+    assert_matches!(world.ended.as_slice(), [FlowFilter::Forbidden(_)]);
     let [_, _, Report::Reconciled { difference, by, took, count: 1 }] = world.reports.as_slice()
     else {
         panic!("{:?}", world.reports)
@@ -154,10 +155,10 @@ fn a_table_that_is_not_what_was_written_keeps_containers_from_starting() {
     world.corrupts = true;
     world.step(Input::PolicyChanged(Arc::new(example())));
     world.run(10_000);
-    assert!(matches!(
+    assert_matches!(
         world.core.isolation(),
         Isolation::Unavailable { reason: Reason::SelfTest(_), exposed: false }
-    ));
+    );
     let is_failure = |report: &&Report| matches!(report, Report::SelfTestFailed { .. });
     assert!(world.reports.iter().filter(is_failure).count() >= 2);
     assert!(!world.reports.contains(&Report::Isolation(Isolation::Available)));
@@ -227,10 +228,10 @@ fn conflicting_reads_are_retried_immediately_then_with_back_off() {
     kinds(&mut world);
     world.torn = 40;
     world.run(30_010);
-    assert!(matches!(
+    assert_matches!(
         world.core.isolation(),
         Isolation::Unavailable { reason: Reason::Unreadable(_), .. }
-    ));
+    );
     assert!(kinds(&mut world).len() < 10, "it spins");
     world.run(120_000);
     assert!(world.core.is_settled());
@@ -248,8 +249,8 @@ fn without_a_table_for_ten_seconds_the_node_counts_as_exposed() {
     assert!(!exposed(&world));
     world.run(200);
     assert!(exposed(&world));
-    assert!(matches!(
+    assert_matches!(
         world.reports.last(),
         Some(Report::Isolation(Isolation::Unavailable { exposed: true, .. }))
-    ));
+    );
 }

@@ -57,7 +57,7 @@ fn of_two_the_less_busy_is_taken_and_the_busiest_of_all_never() {
     for n in 0..10_000 {
         shares[choose(&all, &loads, &selection(&lb, n)).expect("one")] += 1;
     }
-    assert!(shares.windows(2).all(|pair| pair[0] > pair[1]), "{shares:?}");
+    assert!(shares.is_sorted_by(|a, b| a > b), "{shares:?}");
     assert_eq!(shares[4], 0, "{shares:?}");
 }
 
@@ -93,7 +93,7 @@ fn a_new_replica_gets_its_share_little_by_little() {
     assert!((300..700).contains(&shares[0]), "{shares:?}");
     assert!((2_200..2_800).contains(&shares[2]), "{shares:?}");
     assert!((4_800..5_200).contains(&shares[4]), "{shares:?}");
-    assert!(shares.windows(2).all(|pair| pair[0] < pair[1]), "{shares:?}");
+    assert!(shares.is_sorted_by(|a, b| a < b), "{shares:?}");
     let same = [EndpointState::new(address(0), NOW), EndpointState::new(address(1), NOW)];
     let turns = balancing(LbPolicy::RoundRobin);
     for turn in 0..10 {

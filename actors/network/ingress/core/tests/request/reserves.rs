@@ -5,6 +5,7 @@ use jaco_ingress_core::Endpoint;
 use jaco_ingress_core::request::{EndpointState, Selection, choose};
 use jaco_kit_core::Mono;
 use jaco_model::spec::{LbPolicy, LoadBalancing};
+use std::assert_matches;
 
 /// Returns a local reserve, followed by `count` replicas on other nodes.
 fn reserve_and(count: usize) -> Vec<Endpoint> {
@@ -51,7 +52,7 @@ fn the_first_retry_goes_to_the_reserve_and_the_next_to_another_replica() {
         let first = Selection { tried: &[1], ..selection(&lb, n) };
         assert_eq!(choose(&all, &loads, &first), Ok(0));
         let second = Selection { tried: &[1, 0], ..first };
-        assert!(matches!(choose(&all, &loads, &second), Ok(2..)));
+        assert_matches!(choose(&all, &loads, &second), Ok(2..));
     }
 }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Stands in for a disabled timeout.
-const FOREVER: Duration = Duration::from_secs(365 * 24 * 3_600);
+const FOREVER: Duration = Duration::from_hours(365 * 24);
 
 /// Progress of a request body, shared with the code that waits for the response.
 #[derive(Debug, Default)]

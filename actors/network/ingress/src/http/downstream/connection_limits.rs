@@ -45,7 +45,7 @@ impl Limits {
 /// Lower bound of the default per-client limit.
 const MIN_PER_CLIENT: usize = 512;
 /// Minimum interval between log lines about rejected clients, of which there may be thousands.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Issues the permits for downstream connections.
 #[derive(Debug)]

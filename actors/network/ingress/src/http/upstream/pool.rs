@@ -21,7 +21,7 @@ use tokio::time::Instant;
 /// Maximum idle HTTP/1 connections per upstream.
 const MAX_IDLE_CONNECTIONS: usize = 128;
 /// Idle timeout of pooled connections. An upstream's `Keep-Alive` header can only shorten it.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Subtracted from the upstream's `Keep-Alive` timeout, up to half of that timeout.
 const KEEP_ALIVE_MARGIN: Duration = Duration::from_secs(1);
 /// Maximum idle time of a connection that is reused for a request that cannot be retried.

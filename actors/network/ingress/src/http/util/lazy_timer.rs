@@ -55,7 +55,7 @@ mod tests {
         let until = Instant::now() + short * 2;
         let _ = poll_fn(|cx| Poll::Ready(timer.poll(cx, until))).await;
         assert!(wait(&mut timer, short * 5).await >= short * 5, "it is not shorter");
-        let hour = Duration::from_secs(3_600);
+        let hour = Duration::from_hours(1);
         assert!(tokio::time::timeout(short, wait(&mut timer, hour)).await.is_err());
         let next = tokio::time::timeout(hour / 60, wait(&mut timer, short)).await;
         assert!(next.expect("it is not longer") >= short);

@@ -8,6 +8,7 @@ use jaco_netmesh_core::{
     Change, Effect, Input, Mesh, MeshError, MeshView, NetmeshCore, Notice, PathCondition,
     PeerChange, Probe, Settings,
 };
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -405,7 +406,7 @@ fn a_failed_listen_does_not_abandon_another_operation() {
     let Effect::Observe { op, .. } = effects[0] else { panic!("{effects:?}") };
     let effects = core.step(now, Input::Observed { op, result: Ok(installed) });
     let Effect::Listen { op, .. } = effects[0] else { panic!("{effects:?}") };
-    assert!(matches!(core.step(now, Input::KernelChanged)[0], Effect::Observe { .. }));
+    assert_matches!(core.step(now, Input::KernelChanged)[0], Effect::Observe { .. });
     let result = Err(MeshError { op: "listen", reason: "in use".to_owned() });
     core.step(now, Input::Listening { op, result });
     assert_eq!(core.deadline(), None, "no retry while the observation is in flight");

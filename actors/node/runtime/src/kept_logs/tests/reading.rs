@@ -3,6 +3,7 @@
 use super::*;
 use crate::kept_logs::sweep::trim;
 use jaco_runtime_core::LogSettings;
+use std::assert_matches;
 
 fn query(since: u64, until: u64, tail: Option<u64>) -> LogQuery {
     LogQuery { follow: false, since: Some(WallMs(since)), until: Some(WallMs(until)), tail }
@@ -114,7 +115,7 @@ async fn dropped_lines_are_explained_during_a_read_and_after_a_restart() {
     let settings = LogSettings { max_bytes: 300_000, ..LogSettings::default() };
     trim(&node.store, settings, 0, REMOVED_AT).await;
     let first = node.store.read(&log, &LogQuery::default(), None).next().await;
-    assert!(matches!(first, Some(LogItem::Gap(gap)) if gap.cause == GapCause::OverSize));
+    assert_matches!(first, Some(LogItem::Gap(gap)) if gap.cause == GapCause::OverSize);
     trim(&node.store, settings, 0, REMOVED_AT.after(settings.max_age)).await;
     assert_eq!(fs::read_dir(node.store.directory(&log).0).unwrap().count(), 1);
     node.restart();

@@ -10,6 +10,7 @@ use crate::observe::saved_logs::SavedLogs;
 use futures_util::stream;
 use jaco_model::Millis;
 use jaco_state::{LogErasure, State, StatePosition};
+use std::assert_matches;
 use tokio::sync::{oneshot, watch};
 
 /// As in moby/moby#40584 and docker/for-linux#140, with zeros at the start of a file, and in
@@ -95,7 +96,7 @@ async fn a_hanging_copy_frees_the_removal_and_its_repetition_keeps_each_line_onc
     save_in_background(&node.store, log(1), Ok(source)).await;
     begun.await.unwrap();
     node.restart();
-    assert!(matches!(node.read_all().await.1[..], [GapCause::Lost { .. }]));
+    assert_matches!(node.read_all().await.1[..], [GapCause::Lost { .. }]);
     let whole = || Ok(node.source(&[records(0..9)]));
     for (delay, source) in (1..).zip([whole(), whole(), Err(GapCause::lost("gone"))]) {
         let again = KeptLog { removed_at: REMOVED_AT.after(Millis(delay)), ..log(1) };

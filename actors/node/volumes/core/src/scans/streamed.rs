@@ -13,7 +13,7 @@ use jaco_wire::agent::{ServerRun, WalConfirmation, WalStream};
 use std::time::Duration;
 
 /// The time for which a running server gets no recovery point while its stream is awaited.
-const STREAM_WITHIN: Duration = Duration::from_secs(120);
+const STREAM_WITHIN: Duration = Duration::from_mins(2);
 
 /// The stream of a group's WAL, as its source sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

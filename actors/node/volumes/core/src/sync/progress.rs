@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The time for which the server keeps its WAL for a standby that is away.
-pub const SLOT_KEPT_FOR: Duration = Duration::from_secs(60);
+pub const SLOT_KEPT_FOR: Duration = Duration::from_mins(1);
 const SLOT_BYTES_MAX: u64 = 1 << 30;
 
 /// The longest time for which written WAL may stay unconfirmed.
@@ -19,9 +19,9 @@ const SILENCE_TO_ENTER_MAX: Duration = Duration::from_secs(2);
 
 /// The time for which a standby keeps up before the group enters sync.
 const KEEP_UP: Duration = Duration::from_secs(10);
-const KEEP_UP_MAX: Duration = Duration::from_secs(300);
+const KEEP_UP_MAX: Duration = Duration::from_mins(5);
 /// Each departure for slowness doubles `KEEP_UP` for this long.
-const DEPARTURE_COUNTS_FOR: Duration = Duration::from_secs(3_600);
+const DEPARTURE_COUNTS_FOR: Duration = Duration::from_hours(1);
 
 /// Returns true if the WAL after `acknowledged` takes too much of the server's disk.
 pub fn must_give_up_slot(check: &ServerCheck, acknowledged: u64) -> bool {

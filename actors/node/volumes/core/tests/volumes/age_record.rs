@@ -8,7 +8,7 @@ use jaco_model::entity::{Lineage, Standby, StandbyBoot, StandbyPhase, SyncRecord
 use jaco_volumes_core::{AgeDuties, AgeRecord, Tracker};
 use std::time::Duration;
 
-const MAX_AGE: Duration = Duration::from_secs(900);
+const MAX_AGE: Duration = Duration::from_mins(15);
 const AS_OF: WallMs = WallMs(500);
 
 /// The host of a standby, and the cluster as it sees it.

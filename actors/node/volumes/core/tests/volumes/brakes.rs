@@ -36,7 +36,7 @@ impl Source {
 
     /// Performs the scan that is due an hour after the last, and returns the brake after it.
     fn scan(&mut self, finding: Finding, delay: Millis) -> Option<Brake> {
-        self.now = self.now.plus(Duration::from_secs(3_600));
+        self.now = self.now.plus(Duration::from_hours(1));
         let facts = ScanFacts {
             state: &self.state,
             group: &self.group,
@@ -86,7 +86,7 @@ fn each_cause_of_a_longer_interval_is_named_while_it_lasts() {
     assert_eq!(source.brake(), captures(80, Spacing::LongCapture(held.std())));
 
     source.scan(Finding::Busy, soon);
-    let interval = Duration::from_secs(300);
+    let interval = Duration::from_mins(5);
     let check =
         SuspendedCheck { container: "c1".into(), service: "db".into(), interval, is_ready: false };
     source.pauses.observe_checks(vec![check.clone()], source.now);

@@ -5,7 +5,7 @@ use jaco_model::WallMs;
 use jaco_volumes_core::Freshness;
 use std::time::Duration;
 
-const MAX_AGE: Duration = Duration::from_secs(900);
+const MAX_AGE: Duration = Duration::from_mins(15);
 const LOSS: Option<WallMs> = Some(WallMs(1_000));
 const LATER_LOSS: Option<WallMs> = Some(WallMs(2_000));
 const AS_OF: WallMs = WallMs(500);

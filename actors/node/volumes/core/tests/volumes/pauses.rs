@@ -6,7 +6,7 @@ use jaco_volumes_core::{PausePurpose, Pauses, Share, SuspendedCheck};
 use std::time::Duration;
 
 fn check(is_ready: bool) -> SuspendedCheck {
-    let interval = Duration::from_secs(300);
+    let interval = Duration::from_mins(5);
     SuspendedCheck { container: "c1".to_owned(), service: "db".into(), interval, is_ready }
 }
 

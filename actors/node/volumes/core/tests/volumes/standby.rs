@@ -15,12 +15,13 @@ use jaco_volumes_core::{
     needs_histories, needs_settling, next_work, should_maintain, should_retry_promotion,
 };
 use jaco_wire::agent::{StandbyNews, StandbyState};
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 const ID: u64 = 7;
-const MAX_AGE: Duration = Duration::from_secs(900);
+const MAX_AGE: Duration = Duration::from_mins(15);
 
 /// Returns the standby on `me` of the group `db` on `old`.
 pub(crate) fn standby(phase: StandbyPhase) -> Standby {
@@ -119,7 +120,7 @@ fn only_the_source_feeds_and_only_the_node_of_the_standby() {
     let answer = |me: &str, caller: &str| may_feed(&state, &me.into(), &caller.into(), ID);
     assert_eq!(answer("old", "me"), Permission::Granted);
     assert_eq!(answer("other", "me"), Permission::NotYet);
-    assert!(matches!(answer("old", "other"), Permission::Refused(_)));
+    assert_matches!(answer("old", "other"), Permission::Refused(_));
 }
 
 #[test]

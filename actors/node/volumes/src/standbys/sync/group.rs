@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 
-const REFUSAL_RETRY: Duration = Duration::from_secs(60);
+const REFUSAL_RETRY: Duration = Duration::from_mins(1);
 
 /// A group with `sync` whose primary is on this node.
 pub(in crate::standbys) struct GroupSync {

@@ -25,7 +25,7 @@ const SEARCHES_MAX: u32 = 20;
 /// The bounds of the time between two searches for a second server. One may start long after its
 /// replica, as after `initdb`.
 const SEARCH_DELAY: Duration = Duration::from_secs(1);
-const SEARCH_DELAY_MAX: Duration = Duration::from_secs(60);
+const SEARCH_DELAY_MAX: Duration = Duration::from_mins(1);
 
 const CHECK_WITHIN: Duration = Duration::from_secs(1);
 /// The checks that a WAL receiver may miss while commits wait for it.

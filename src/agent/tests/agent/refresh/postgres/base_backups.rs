@@ -9,6 +9,7 @@ use jaco_wire::agent::{
     Answer, BackUpTask, BaseBackupWal, Finding, IdShifts, Outcome, PassKind, Request, RestoreTask,
     RestoredPlace, ScanOrder, ServerRun, Task, WalStream,
 };
+use std::assert_matches;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{MetadataExt, chown, symlink};
@@ -164,7 +165,7 @@ fn base_backup(trial: &Trial, order: &ScanOrder) -> BaseBackupWal {
     let mut session = Session::open(&trial.server);
     let answer = |request: &Request| Ok(session.answer(request).unwrap_or(Answer::Done));
     let finding = trial.agents.scan_answering(order, &[], |_| panic!("a pause"), answer);
-    assert!(matches!(finding, Ok(Finding::CoveredByWal | Finding::Busy)), "{finding:?}");
+    assert_matches!(finding, Ok(Finding::CoveredByWal | Finding::Busy));
     session.wal.take().expect("it has made a live point")
 }
 

@@ -11,6 +11,7 @@ use jaco_wire::agent::{
     WalConfirmation, WalFrame, WalReply, WalResume,
 };
 use serde_json::json;
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
@@ -33,11 +34,11 @@ impl WalStoreAgent {
         let (socket, listener) = daemon.listen();
         let child = agent_command(socket).stdout(Stdio::null()).spawn().expect("the agent starts");
         let (first, _) = listener.accept().expect("the agent connects");
-        assert!(matches!(receive(&first), Some((Request::Task, _))));
+        assert_matches!(receive(&first), Some((Request::Task, _)));
         let task = Task::StoreWal(nodes.path("new/work"));
         send(&first, &Reply::Ok(Answer::Task(Box::new(task))), &[]);
         let (pipe, _) = listener.accept().expect("the agent connects");
-        assert!(matches!(receive(&pipe), Some((Request::Pipe, _))));
+        assert_matches!(receive(&pipe), Some((Request::Pipe, _)));
         let Some((WalReply::Ready(resume), _)) = receive(&pipe) else { panic!("it is not ready") };
         WalStoreAgent { child, _first: first, pipe, resume }
     }
@@ -147,7 +148,7 @@ fn a_promoted_server_has_each_confirmed_commit_and_waits_for_no_wal_receiver() {
         StandbyState::Whole { time: WallMs(5), is_covered_by_wal: true, wal_time: Some(WallMs(9)) };
     for _ in 0..2 {
         let outcome = settle(&nodes);
-        assert!(matches!(&outcome, Outcome::Standby(state) if *state == whole), "{outcome:?}");
+        assert_matches!(&outcome, Outcome::Standby(state) if *state == whole);
     }
     let promoted = Server::start(nodes.copy(DATA));
     promoted.await_recovery();
@@ -163,11 +164,11 @@ fn a_promoted_server_has_each_confirmed_commit_and_waits_for_no_wal_receiver() {
 fn wal_without_its_last_piece_is_short_and_still_gives_the_earlier_commits() {
     let nodes = lose_source("");
     fs::remove_file(nodes.path("new/work/stream/1")).expect("each agent has begun a piece");
-    assert!(matches!(settle(&nodes), Outcome::ShortWal(StandbyState::Whole { .. })));
+    assert_matches!(settle(&nodes), Outcome::ShortWal(StandbyState::Whole { .. }));
     assert_eq!(Server::start(nodes.copy(DATA)).sql(&["SELECT count(*) FROM t"]), "60000");
 
     fs::remove_dir_all(nodes.path("new/work/stream")).expect("it exists");
-    assert!(matches!(settle(&nodes), Outcome::ShortWal(StandbyState::Damaged(_))));
+    assert_matches!(settle(&nodes), Outcome::ShortWal(StandbyState::Damaged(_)));
 }
 
 impl Server {

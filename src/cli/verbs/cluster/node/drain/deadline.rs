@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn only_a_limit_of_zero_waits_forever() {
         let start = Instant::now();
-        let late = start + Duration::from_secs(3_600);
+        let late = start + Duration::from_hours(1);
         let unlimited = Deadline::new(Millis(0), start);
         assert_eq!((unlimited.has_passed(late), unlimited.left(late)), (false, Millis(0)));
         assert_eq!(Deadline::new(Millis::secs(60), start).left(late), Millis(1));

@@ -25,7 +25,7 @@ pub(in crate::volumes) const METHOD: &str = "Three hosts share one disk. For the
     they are due, and must be in sync after each sample.";
 
 /// Timeout for a point that is due.
-const POINT_LIMIT: Duration = Duration::from_secs(600);
+const POINT_LIMIT: Duration = Duration::from_mins(10);
 
 /// The name of the peer's containers and volume.
 const PEER: &str = "peer";

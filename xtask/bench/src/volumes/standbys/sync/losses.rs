@@ -34,7 +34,7 @@ pub(in crate::volumes) const METHOD: &str = "Each loss has a new cluster of thre
 pub(super) const POINT_BYTES: u64 = 128 << 20;
 
 /// Timeout for the first point of a large database.
-const FILL_LIMIT: Duration = Duration::from_secs(1200);
+const FILL_LIMIT: Duration = Duration::from_mins(20);
 
 /// A part gives up after this many failed rounds.
 const FAILURES_MAX: usize = 3;

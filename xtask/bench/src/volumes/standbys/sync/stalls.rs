@@ -23,7 +23,7 @@ pub(in crate::volumes) const METHOD: &str = "One thread for each core spins, whi
     longest commit includes the 4 s.";
 
 const STALL: Duration = Duration::from_secs(4);
-const STALL_INTERVAL: Duration = Duration::from_secs(60);
+const STALL_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(super) fn measure(options: Options<'_>, reporter: &mut Reporter) -> Result<()> {
     let n_stalls = options.rounds.unwrap_or(options.scale.stalls) as usize;

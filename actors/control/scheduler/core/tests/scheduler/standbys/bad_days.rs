@@ -95,7 +95,7 @@ fn an_older_level_does_not_record_the_kind_of_a_drain() {
 fn auto_promotes_ten_minutes_after_a_power_cut_and_says_so_at_once() {
     let mut cluster = Cluster::protected(AUTO);
     let boot = booted(&cluster);
-    cluster.world.advance(Duration::from_secs(86_400));
+    cluster.world.advance(Duration::from_hours(24));
     report(&mut cluster, boot);
     let lost_at = cluster.world.clock().wall.0;
     cluster.lose("a");
@@ -233,7 +233,7 @@ fn a_hold_down_in_vain_is_not_repeated_for_an_hour() {
     assert!(!is_held_down(&cluster));
     interrupt(&mut cluster, 4, 4);
     assert!(!is_held_down(&cluster));
-    cluster.world.advance(Duration::from_secs(3_600));
+    cluster.world.advance(Duration::from_hours(1));
     interrupt(&mut cluster, 4, 4);
     assert!(is_held_down(&cluster));
 }

@@ -70,7 +70,7 @@ fn a_long_filling_is_given_up_only_after_fifteen_minutes_of_trouble() {
     let mut cluster = Cluster::started(MANUAL);
     cluster.world.converge();
     cluster.data("work");
-    cluster.world.advance(Duration::from_secs(7_200));
+    cluster.world.advance(Duration::from_hours(2));
     let place = cluster.world.state.placed_standbys().next().unwrap().1.clone();
     let step = StandbyReport::Hindered { cause: Some(fault("no_space", None)) };
     let hindered = DataReport::Standby { id: place.id, step };

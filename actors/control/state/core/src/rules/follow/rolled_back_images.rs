@@ -29,8 +29,7 @@ impl State {
         let mut digests = BTreeSet::new();
         let mut records = Vec::from_iter(self.kept_records(name));
         records.sort_by_key(|record| record.number);
-        for pair in records.windows(2) {
-            let [undone, next] = [pair[0], pair[1]];
+        for &[undone, next] in records.array_windows() {
             // After an automatic rollback, the usual correction keeps the image.
             let is_undone_by_person = next.restored_from.is_some()
                 && undone.number.0 + 1 == next.number.0

@@ -73,8 +73,8 @@ fn all_timestamps_are_rewritten_and_keep_their_order() {
             let is_right = if *old > from { new - to == old - from } else { *new <= to };
             assert!(is_right, "{}: {old} becomes {new}", script.display());
         }
-        for pair in moved.windows(2) {
-            let [(old, new), (next_old, next_new)] = pair else { continue };
+        for pair in moved.array_windows() {
+            let [(old, new), (next_old, next_new)] = pair;
             assert_eq!(old.cmp(next_old), new.cmp(next_new), "{}: {pair:?}", script.display());
         }
         count += moved.len();
