@@ -63,13 +63,9 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
     wanted.query.service = service;
     let clock = jaco_kit::Clock::new();
     let mut ended = watch(globals, client, &wanted)?;
-    // A rollout ends without the replicas that wait for a down node, but the deployment is not
-    // active without them.
-    let is_short = ended.services.iter().any(|service| service.running < service.wanted);
-    let is_active = match wanted.query.service {
-        Some(_) => !is_short,
-        None => ended.status == DeploymentState::Active,
-    };
+    // A rollout ends without the replicas that wait for a down node or are in a crash loop, but the
+    // deployment is not active without them.
+    let is_active = ended.status == DeploymentState::Active;
     if goal == WaitFor::Active && revision.is_none() && ended.error.is_none() && !is_active {
         let left = limit.0.saturating_sub(clock.mono().0).max(1);
         wanted.query.timeout_ms = if limit.0 == 0 { 0 } else { left };

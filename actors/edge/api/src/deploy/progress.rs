@@ -7,7 +7,8 @@ use jaco_model::entity::{InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{Fault, Millis};
 use jaco_reports::{Goal, awaited_route_port, waiver_of};
-use jaco_state::{Assessment, State, Verdict, host_of, wanted_count};
+use jaco_state::{Assessment, RecentCrashes, State, Verdict, host_of, wanted_count};
+use jaco_why::describe_crashes;
 use std::collections::BTreeMap;
 
 /// Returns the progress of the goal's services. `stale` is the reason why `state` may be out of
@@ -59,7 +60,8 @@ pub(crate) fn service_progress(
             with_message.extend(what.has_message.then_some(view.doing.len()));
             view.doing.push(format!("{n} {}", what.text));
         }
-        if let Some(fault) = awaited_route_port(state, goal.deployment, &service.name) {
+        let awaited_port = awaited_route_port(state, goal.deployment, &service.name);
+        if let Some(fault) = awaited_port.or_else(|| awaited_recovery(api, state, goal, service)) {
             with_message.push(view.doing.len());
             view.doing.push(format!("waiting: {}", fault.message));
         }
@@ -73,6 +75,27 @@ pub(crate) fn service_progress(
         view
     };
     goal.services(state).map(progress).collect()
+}
+
+/// Returns a crash loop that keeps a service from being healthy although its replicas run. No other
+/// goal waits for that, or an apply that mends the program would take minutes to succeed.
+pub(crate) fn awaited_recovery(
+    api: &Api,
+    state: &State,
+    goal: Goal<'_>,
+    service: &ServiceSpec,
+) -> Option<Fault> {
+    if goal.condition != WaitFor::Healthy {
+        return None;
+    }
+    let now = api.backend.cluster_time();
+    state.replicas_of(&(goal.deployment.clone(), service.name.clone())).find_map(|replica| {
+        let crashes = state.recent_crashes(replica, now).filter(RecentCrashes::is_loop)?;
+        let message = format!("{} {}", replica.id, describe_crashes(state, &crashes));
+        let hint = format!("`jaco why {}` has the details", replica.id);
+        let fault = Fault::new(crashes.last.fault.code, message).with("hint", hint);
+        Some(fault.with_service(&service.name).with("replica", &replica.id))
+    })
 }
 
 /// Returns the service's `monitor` if the goal waits for an update to a new version.

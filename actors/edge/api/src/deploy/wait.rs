@@ -3,7 +3,7 @@
 mod failure;
 
 use crate::deploy::deployments::deployment_state;
-use crate::deploy::progress::service_progress;
+use crate::deploy::progress::{awaited_recovery, service_progress};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
@@ -107,10 +107,19 @@ impl Watcher {
         Goal { deployment: &self.name, service: self.service.as_ref(), condition: self.query.goal }
     }
 
+    fn crash_loop(&self, state: &State) -> Option<Fault> {
+        let goal = self.goal();
+        goal.services(state).find_map(|service| awaited_recovery(&self.api, state, goal, service))
+    }
+
+    fn is_reached(&self, state: &State) -> bool {
+        self.goal().is_reached(state) && self.crash_loop(state).is_none()
+    }
+
     /// Returns the state to judge, and the reason if it may be out of date. A goal that seems
     /// reached is checked again after a linearizable read, which fails without a majority.
     async fn confirm(&self, state: Arc<State>) -> (Arc<State>, Option<Fault>) {
-        if self.query.goal == WaitFor::Deleted || !self.goal().is_reached(&state) {
+        if self.query.goal == WaitFor::Deleted || !self.is_reached(&state) {
             return self.api.shown(state);
         }
         match self.api.backend.read().await {
@@ -139,7 +148,7 @@ impl Watcher {
             if let Some(error) = self.failure(state, deployment) {
                 return Check::End(self.failed(state, error, deployment, services));
             }
-            if self.goal().is_reached(state) {
+            if self.is_reached(state) {
                 if let Some(error) = self.rolled_back.take() {
                     return Check::End(self.failed(state, error, deployment, services));
                 }
@@ -166,7 +175,8 @@ impl Watcher {
                 let error = self.timeout_fault(&awaited, stale);
                 return Check::End(self.ended(state, error, deployment, services));
             }
-            let error = self.timeout_fault(&awaited, self.goal().obstacle(state));
+            let obstacle = self.goal().obstacle(state).or_else(|| self.crash_loop(state));
+            let error = self.timeout_fault(&awaited, obstacle);
             return Check::End(self.failed(state, error, deployment, services));
         }
         Check::Step(Progress::Step { state: status.clone(), status, services })

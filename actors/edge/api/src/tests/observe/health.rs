@@ -1,8 +1,12 @@
 //! All views agree on the health of a service, in generated states.
 
 use crate::tests::Server;
-use jaco_endpoints::view::{DeploymentState, Problem, ProblemKind, ProblemRow, WhyQuestion};
-use jaco_endpoints::{GetOverview, GetStatus, ListDeployments, OverviewQuery, StatusQuery, Why};
+use jaco_endpoints::view::{
+    DeploymentState, Problem, ProblemKind, ProblemRow, Progress, WaitFor, WhyQuestion,
+};
+use jaco_endpoints::{
+    GetOverview, GetStatus, ListDeployments, OverviewQuery, StatusQuery, Wait, WaitQuery, Why,
+};
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, IncidentChange, InstanceReport, Step};
 use jaco_model::entity::{Desired, InstanceState, Node, NodeStatus};
@@ -35,6 +39,34 @@ async fn a_firing_alert_is_a_problem_everywhere_and_no_view_calls_its_service_we
     }
     let cases = ["a loop that runs", "an alert that outlasts its problem", "well"];
     assert_eq!(Vec::from_iter(seen), cases, "the generated states lack a case");
+}
+
+#[actix_web::test]
+async fn a_wait_for_health_goes_on_until_a_crash_loop_is_over() {
+    let server = running_shop(1).await;
+    for _ in 0..3 {
+        pass(&server, Millis::secs(40));
+        crash_and_restart(&server, 0);
+    }
+    assert_eq!(error_of_wait(&server, WaitFor::Running).await, None);
+    let error = error_of_wait(&server, WaitFor::Healthy).await.unwrap();
+    assert_eq!(error.code, ErrorCode::WaitTimeout);
+    assert!(error.message.starts_with("shop-web-0 has crashed 3 times"), "{error}");
+
+    pass(&server, Millis::secs(180));
+    assert_eq!(error_of_wait(&server, WaitFor::Healthy).await, None);
+}
+
+async fn error_of_wait(server: &Server, goal: WaitFor) -> Option<Fault> {
+    let query = WaitQuery { goal, timeout_ms: 1, ..WaitQuery::default() };
+    let mut lines = server.lines(Wait { name: "shop".into(), query }).await;
+    loop {
+        match lines.next().await.unwrap() {
+            Progress::Reached { .. } => return None,
+            Progress::Ended { error, .. } => return Some(error),
+            _ => {}
+        }
+    }
 }
 
 async fn check_views(caller: &Server, at: &str, seen: &mut BTreeSet<&str>) {
@@ -108,14 +140,11 @@ async fn running_shop(replicas: u8) -> Server {
 }
 
 fn happen(server: &Server, kind: u8, index: u8) {
-    let exited = |exit: Exit| Some(exit.fault(ErrorCode::ContainerExited, "process"));
+    let exited = |exit: Exit| Some(exit_fault(exit));
     let memory_kill = Some(MemoryKill::Fatal(MemoryLimit::Node));
     let unhealthy = Fault::new(ErrorCode::Unhealthy, "its healthcheck fails");
     match kind % 20 {
-        0..=3 => {
-            report(server, index, InstanceState::Pending, exited(Exit::with_code(1)));
-            report(server, index, InstanceState::Running, None);
-        }
+        0..=3 => crash_and_restart(server, index),
         4 => report(server, index, InstanceState::Pending, exited(Exit::with_code(1))),
         5 => report(server, index, InstanceState::Pending, exited(Exit { code: 137, memory_kill })),
         6 => report(server, index, InstanceState::Degraded, Some(unhealthy)),
@@ -128,6 +157,15 @@ fn happen(server: &Server, kind: u8, index: u8) {
         16..=18 => open_alerts(server),
         _ => end_alerts(server),
     }
+}
+
+fn exit_fault(exit: Exit) -> Fault {
+    exit.fault(ErrorCode::ContainerExited, "process")
+}
+
+fn crash_and_restart(server: &Server, index: u8) {
+    report(server, index, InstanceState::Pending, Some(exit_fault(Exit::with_code(1))));
+    report(server, index, InstanceState::Running, None);
 }
 
 fn pass(server: &Server, time: Millis) {
