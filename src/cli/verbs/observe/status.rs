@@ -11,8 +11,8 @@ use crate::wait::{self, failed_revision};
 use crate::{Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    BackupRow, CertificateView, DeploymentRow, DeploymentState, Problem, ProblemRow, ReplicaRow,
-    RouteRow, StatusView, Warning, WrittenFileRow,
+    BackupRow, CertificateView, DeploymentRow, DeploymentState, Problem, ProblemCode, ProblemRow,
+    ReplicaRow, RouteRow, StatusView, Warning, WrittenFileRow,
 };
 use jaco_endpoints::{GetStatus, StatusQuery};
 use jaco_model::exit::Exit;
@@ -84,7 +84,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     text += &format!("Deployments:\n{}", deployments(globals, &view.deployments));
     text += &format!("\nReplicas:\n{}", replicas(globals, view));
     if !view.routes.is_empty() || globals.width().is_none() {
-        text += &format!("\nRoutes:\n{}", routes(globals, &view.routes));
+        text += &format!("\nRoutes:\n{}", routes(globals, view));
     }
     text += &paragraphs(globals, &maintenance(&view.routes));
     if !view.certs.is_empty() {
@@ -154,17 +154,29 @@ fn is_in_failures(view: &StatusView, message: &str) -> bool {
     causes.any(|cause| message.ends_with(cause.as_str()))
 }
 
-fn routes(globals: &Globals, rows: &[RouteRow]) -> String {
-    Table::of(rows)
+fn routes(globals: &Globals, view: &StatusView) -> String {
+    let problems = view.problems.as_deref().unwrap_or_default();
+    Table::of(&view.routes)
         .column("DOMAIN", |route| &route.domain)
         .column("PATH", |route| &route.path)
         .column("DEPLOYMENT", |route| &route.deployment)
         .column("SERVICE", |route| &route.service)
         .optional("PORT", |route| route.port)
         .column("TLS", |route| &route.tls)
-        .column("READY", |route| format!("{}/{}", route.ready_replicas, route.total_replicas))
+        .column("READY", |route| ready_cell(route, problems))
         .spare(&["PORT", "DEPLOYMENT"])
         .fit(globals.width())
+}
+
+/// All replicas of a route can get requests although its service is not well, as between two crashes.
+fn ready_cell(route: &RouteRow, problems: &[ProblemRow]) -> String {
+    let RouteRow { deployment, service, ready_replicas: ready, total_replicas: total, .. } = route;
+    let subject = format!("{deployment}/{service}");
+    let kinds = [ProblemCode::ServiceDown, ProblemCode::RouteFailing, ProblemCode::ServiceDegraded];
+    match problems.iter().find(|row| row.subject == subject && kinds.contains(&row.kind)) {
+        Some(problem) if ready == total => format!("{ready}/{total} ({})", problem.kind),
+        _ => format!("{ready}/{total}"),
+    }
 }
 
 fn maintenance(routes: &[RouteRow]) -> String {
@@ -328,6 +340,27 @@ mod tests {
 
     fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn a_route_whose_replicas_all_run_names_the_problem_of_its_service() {
+        let route = RouteRow {
+            deployment: "shop".into(),
+            service: "web".into(),
+            ready_replicas: 1,
+            total_replicas: 1,
+            ..RouteRow::default()
+        };
+        let down = |subject: &str| ProblemRow {
+            kind: ProblemCode::ServiceDown,
+            subject: subject.to_owned(),
+            deployment: None,
+            summary: String::new(),
+            hint: None,
+            command: String::new(),
+        };
+        assert_eq!(ready_cell(&route, &[down("shop/db")]), "1/1");
+        assert_eq!(ready_cell(&route, &[down("shop/web")]), "1/1 (service_down)");
     }
 
     fn view() -> StatusView {
