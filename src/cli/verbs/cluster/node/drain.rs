@@ -157,6 +157,8 @@ impl Wait<'_> {
         match started {
             Ok(()) => Ok(None),
             Err(Failure::Fault(body)) if body.error.code != ErrorCode::WaitTimeout => {
+                let host = &verb.host;
+                notice(globals, &format!("the drain of {host} goes on; run it again to follow it"));
                 Ok(Some(body.error))
             }
             Err(failure) => Err(failure),

@@ -13,8 +13,8 @@ use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;
 use jaco_queries::{is_update_of_same_program, listens_elsewhere};
 
-const LEFT_RUNNING: &str = "it is left running, because it may be migrating or recovering its data; see `jaco logs`, \
-     and raise `start_limit` if it needs more time";
+const LEFT_RUNNING: &str = "it is left running, because it may be migrating or recovering its data; see `jaco logs`. \
+     It serves whenever it gets ready, but an apply would start it again, so raise `start_limit` only afterwards";
 
 /// The readiness of a running process. A job is `Ready` at once; see `job.rs`.
 ///
