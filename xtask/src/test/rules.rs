@@ -8,7 +8,7 @@ use jaco_lab::Release;
 use serde_json::Value;
 
 use super::changed;
-use super::selection::{SLOW_LIST, slow_tests};
+use super::selection::{Filter, SLOW_LIST, Scope, Selection, slow_tests};
 use super::suites::DEFAULT_LABS;
 use super::targets::Target;
 use crate::workspace::{metadata_of_members, root};
@@ -23,9 +23,23 @@ pub(crate) fn violations() -> Result<Vec<String>> {
         violations.extend(unclear_name("DEFAULT_LABS", name, &targets));
     }
     violations.extend(changed::violations(&targets)?);
+    violations.extend(misplaced_releases(&targets)?);
+    Ok(violations)
+}
+
+/// CI must run the last release, and the README's command none.
+fn misplaced_releases(targets: &[Target]) -> Result<Vec<String>> {
+    let slow = slow_tests()?;
+    let releases_of = |scope| {
+        Selection::new(targets, &slow, scope, &Filter::default()).map(|tests| tests.releases())
+    };
+    let mut violations = Vec::new();
+    for release in releases_of(Scope::Default)? {
+        violations.push(format!("the default suite would build {}", release.version));
+    }
     let [.., last_release] = Release::ALL;
-    if !DEFAULT_LABS.iter().any(|name| name.contains(last_release.test_word)) {
-        violations.push(format!("DEFAULT_LABS: no upgrade from {}", last_release.version));
+    if !releases_of(Scope::Extended)?.contains(&last_release) {
+        violations.push(format!("the extended suite has no test of {}", last_release.version));
     }
     Ok(violations)
 }

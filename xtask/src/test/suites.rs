@@ -53,17 +53,17 @@ pub(super) enum Part {
 
 pub(super) const DEFAULT: Suite = Suite {
     name: "default",
-    about: "the tests of a plain `cargo test`, and five labs",
+    about: "the tests of a plain `cargo test`, and four labs",
     parts: &[Part::Tests(Scope::Default)],
 };
 
-/// A rollout, a lost host, a restore, `sync` with uploads, and the upgrade from the last release.
-pub(super) const DEFAULT_LABS: [&str; 5] = [
+/// A rollout, a lost host, a restore, and `sync` with uploads. None runs an earlier release, whose
+/// build would double a newcomer's wait.
+pub(super) const DEFAULT_LABS: [&str; 4] = [
     "start_first_never_drops_below_the_wanted_number",
     "a_database_survives_its_host",
     "postgresql_is_restored_in_every_way",
     "a_site_in_sync_keeps_its_commits_and_copied_uploads",
-    "release_0_9_is_upgraded_under_load_and_taken_back",
 ];
 
 pub(super) const EXTENDED: Suite = Suite {
