@@ -38,6 +38,8 @@ export async function findsTheCauseOfAPeak(line) {
     .waitFor({ state: "attached" });
   await page.locator("[data-chart=Memory]").getByRole("slider").press("Enter");
   await tab.shows(".moment [data-mark=deploy]", "shop: revision 2 applied");
+  // Once zoomed in, the moment of the deploy may have no sample, because the daemon had just started.
+  await tab.shows("[data-chart=Memory] .value", " of 128 MiB");
   await momentLink("Events").click();
   await tab.shows("main[data-view=events] td", "revision 2 applied");
   await page.goBack();
@@ -53,7 +55,6 @@ export async function findsTheCauseOfAPeak(line) {
     assert.doesNotMatch(await page.locator(".remarks").innerText(), /peak/);
   });
   await tab.shows(".moment [data-mark=deploy]", "shop: revision 2 applied");
-  await tab.shows("[data-chart=Memory] .value", " of 128 MiB");
   assert.equal(await page.locator("[data-chart=Memory] .limit").count(), 1);
   await tab.keepScreenshot("night");
   await momentLink("Close").press("Enter");
