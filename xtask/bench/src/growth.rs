@@ -37,7 +37,7 @@ const DEPLOYMENT: &str = "growth";
 const SAMPLE_SECONDS: f64 = 2.0;
 
 const METHOD: &str = "Each figure divides the CPU time of client and daemon for a file by that for \
-    one with a tenth of its services, on one lab host.";
+    one with a tenth of its services, on one lab host. A first run of each command is not counted.";
 
 fn shape(name: &str) -> Result<&'static Shape, String> {
     let found = SHAPES.iter().find(|shape| shape.name == name);
@@ -107,6 +107,8 @@ impl Meter<'_> {
     fn mean_cost(&self, args: &[&str]) -> Result<f64> {
         let daemon = self.node.process().pid().context("the daemon is not running")?;
         let used = || anyhow::Ok(cpu_seconds(daemon)? + children_cpu_seconds()?);
+        // Only a first run uploads the files, and it would weigh more for a command with few repeats.
+        self.run(args)?;
         let before = used()?;
         let mut n_runs = 0.0;
         loop {

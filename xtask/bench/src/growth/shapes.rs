@@ -95,7 +95,7 @@ pub(super) static SHAPES: [Shape; 12] = [
     Shape {
         name: "deployed",
         // A revision must fit into one entry of the Raft log.
-        size: 300,
+        size: 200,
         service: |n| {
             // No node has the label, so no container takes CPU time from the daemon.
             let deploy = json!({ "placement": { "constraints": ["node.labels.absent == yes"] } });
