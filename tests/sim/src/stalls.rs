@@ -1,8 +1,8 @@
 //! The scenario of a host that is lost while the other daemons keep stalling, and invariant 370.
 //!
-//! A site has a replica on each host. Once it runs, the stalls begin, and soon one host loses its
-//! power. The run ends when that host's replica runs elsewhere. It has no phase of healing, which
-//! keeps it short enough for thousands of seeds.
+//! A site has as many replicas as there are hosts. Once it runs, the stalls begin, and soon one host
+//! loses its power. The run ends when that host is down and its replicas run elsewhere. It has no
+//! phase of healing, which keeps it short enough for thousands of seeds.
 
 use crate::client::apply;
 use crate::event::HostId;
@@ -105,7 +105,7 @@ impl Stalls {
         Ok(())
     }
 
-    /// Returns true once all replicas run on the remaining hosts.
+    /// Returns true once the lost host is down, and all replicas run on the remaining hosts.
     fn watch_failover(&mut self, now: Micros, state: &State) -> Result<bool, String> {
         let Some((lost, lost_at)) = &self.lost else { return Ok(false) };
         let elapsed = now - lost_at;
@@ -120,7 +120,7 @@ impl Stalls {
         if n_ready < self.n_hosts && elapsed > REPLACED_WITHIN {
             return Err(format!("{n_ready} of {} replicas run", self.n_hosts));
         }
-        Ok(n_ready >= self.n_hosts)
+        Ok(self.down_after.is_some() && n_ready >= self.n_hosts)
     }
 }
 
