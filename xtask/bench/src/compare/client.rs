@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -53,18 +54,19 @@ impl Client {
         let is_done = AtomicBool::new(false);
         let stream = || {
             let (since, mut requests) = (stopwatch(), Vec::new());
+            let mut disruption = Disruption::default();
+            let mut count = |request: JoinHandle<Result<(Duration, String)>>| match request.join() {
+                Ok(Ok((took, _))) => disruption.slow += usize::from(took > SLOW),
+                _ => disruption.failed += 1,
+            };
             let due = (0..).map(|number| PERIOD * number).zip(domains.iter().cloned().cycle());
             for (at, domain) in due.take_while(|_| !is_done.load(Ordering::Relaxed)) {
                 sleep(at.saturating_sub(since()));
                 requests.push(std::thread::spawn(move || timed(|| self.get(&domain, TIMEOUT))));
+                // A thread keeps its stack until it is joined, and a process has room for 32,000.
+                requests.extract_if(.., |request| request.is_finished()).for_each(&mut count);
             }
-            let mut disruption = Disruption::default();
-            for request in requests {
-                match request.join() {
-                    Ok(Ok((took, _))) => disruption.slow += usize::from(took > SLOW),
-                    _ => disruption.failed += 1,
-                }
-            }
+            requests.into_iter().for_each(count);
             disruption
         };
         std::thread::scope(|scope| {
