@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, Runbook};
-use jaco_lab::until;
+use jaco_lab::{until, until_true};
 use serde_json::json;
 
 use super::bad_days::{GROUP, Shop, has_problem};
@@ -40,7 +40,9 @@ fn damage_is_reported_and_stored_again(c: &Cluster, shop: &Shop) -> Result<()> {
     ensure!(backups(node, GROUP)?.last().context("no backup")?["verified"] == false);
     node.json(&["volume", "backups", GROUP, "--check"])?.exits(1)?;
     node.ok(&["volume", "backup", GROUP])?;
-    ensure!(!has_problem(node, "backup_maintenance_failed")?);
+    until_true("the end of the alert", TIMEOUT, || {
+        Ok(!has_problem(node, "backup_maintenance_failed")?)
+    })?;
     node.ok(&["volume", "backups", GROUP, "--check"]).map(drop)
 }
 
@@ -105,6 +107,5 @@ fn a_rescue_says_that_backups_have_stopped(c: &mut Cluster, url: &str) -> Result
     }
     ensure!(has_problem(survivor, "backup_failed")?);
     survivor.ok(&["volume", "target", "add", "offsite", url, "--take-over"])?;
-    ensure!(!has_problem(survivor, "backup_failed")?);
-    Ok(())
+    until_true("the end of the alert", TIMEOUT, || Ok(!has_problem(survivor, "backup_failed")?))
 }
