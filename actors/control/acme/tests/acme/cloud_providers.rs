@@ -229,7 +229,7 @@ fn wrong_credentials_are_reported_and_redacted() {
     }
     for secret in ["", "token = hush", &CREDENTIALS.repeat(2)] {
         for mock in [Mock::cloudflare(secret), Mock::route53(secret, None, route53)] {
-            assert_matches!(mock, Err(DnsError::Settings(error)) if !error.contains("hush"));
+            assert_matches!(mock.err(), Some(DnsError::Settings(error)) if !error.contains("hush"));
         }
     }
 }
