@@ -17,6 +17,10 @@ use crate::{ErrorCode, Fault};
 /// The highest level that this version supports.
 pub const NEWEST: u32 = 10;
 
+/// The level of the last release. Only that release runs beside this version, and a cluster below
+/// its level is raised to it before the daemon serves.
+pub const FLOOR: u32 = 9;
+
 /// Nodes can be cordoned, drained and labelled, and volumes can be removed.
 pub const MAINTENANCE: u32 = 5;
 
