@@ -510,6 +510,20 @@ pub fn first_version(level: u32) -> String {
     known.map(|((major, minor, patch), _)| format!("v{major}.{minor}.{patch}")).unwrap_or_default()
 }
 
+/// Refuses a program that is older than the release of [`FLOOR`], and names the ways to upgrade.
+/// `what` is the subject of the sentence, such as `node web-2`. `version` is empty if it is unknown.
+pub fn too_old(what: &str, version: &str) -> Fault {
+    let oldest = first_version(FLOOR);
+    let found = if version.is_empty() { "an earlier release" } else { version };
+    let message =
+        format!("{what} runs {found}, and this version works only with {oldest} or newer");
+    let hint = format!(
+        "upgrade the cluster to {oldest} first, or all its nodes at once: run `jaco install \
+         --no-start` of this version on every node, then `systemctl restart jaco` on all together"
+    );
+    Fault::new(ErrorCode::VersionSkew, message).with("hint", hint)
+}
+
 /// Returns the feature that a secret setting, or a key of the backup schedule or of logs, needs.
 pub fn needed_by_setting(key: &str) -> Option<Feature> {
     if ClusterBackup::KEYS.contains(&key) {
