@@ -132,9 +132,7 @@ impl<'a> Archive<'a> {
 
     fn archive(&mut self, source: &Source, parents: &[SnapshotId]) -> Result<SnapshotFile, Fault> {
         let ids: Vec<_> = parents.iter().map(|id| id.to_hex().as_str().to_owned()).collect();
-        // The option is inverted: rustic compares inodes only if it is set.
-        let parents =
-            ParentOptions::default().force(ids.is_empty()).parents(ids).ignore_inode(true);
+        let parents = ParentOptions::default().force(ids.is_empty()).parents(ids);
         let options = BackupOptions::default().parent_opts(parents).no_scan(true);
         let snapshot =
             self.indexed.archive(&options, source, SnapshotFile::default(), &["/".into()]);

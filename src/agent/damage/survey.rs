@@ -14,7 +14,7 @@ use std::time::Duration;
 pub(crate) struct Survey {
     /// The packs in use that have their size, and are not known to be damaged.
     pub(crate) in_use: BTreeSet<Id>,
-    /// The packs that a prune has marked for deletion, and that have their size.
+    /// The packs that a prune has marked for deletion or recovery, and that have their size.
     pub(crate) marked: BTreeSet<Id>,
     /// The packs in use that are missing, damaged or have another size.
     pub(crate) lost: BTreeSet<Id>,
@@ -37,7 +37,8 @@ impl Survey {
         for (id, file) in files.flatten() {
             survey.unreadable_indexes.remove(&*id);
             in_use.extend(file.packs.iter().map(|pack| (*pack.id, pack.pack_size())));
-            marked.extend(file.packs_to_delete.iter().map(|pack| (*pack.id, pack.pack_size())));
+            let set_aside = file.packs_to_delete.iter().chain(&file.packs_to_recover);
+            marked.extend(set_aside.map(|pack| (*pack.id, pack.pack_size())));
         }
         // This also fails if the target has failed to send an index, which is then not damaged.
         let sizes = target.checked(target.backend.list_with_size(FileType::Pack))?;

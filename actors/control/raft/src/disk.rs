@@ -11,7 +11,7 @@ use std::path::Path;
 
 use redb::StorageBackend;
 use redb::backends::FileBackend;
-use rustix::fs::{FlockOperation, flock, statvfs};
+use rustix::fs::statvfs;
 
 /// Files and directories below `data_dir`. Nothing is durable before the matching sync.
 pub trait Disk: fmt::Debug + Send + Sync {
@@ -69,7 +69,7 @@ pub struct HostDisk;
 impl Disk for HostDisk {
     fn lock(&self, dir: &Path) -> io::Result<Box<dyn Lock>> {
         let held = File::open(dir)?;
-        flock(&held, FlockOperation::NonBlockingLockExclusive)?;
+        held.try_lock()?;
         Ok(Box::new(held))
     }
 

@@ -3,8 +3,10 @@
 use crate::{Error, links};
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
 use jaco_netmesh_core::InUse;
+use procfs::net::TcpState;
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 
 /// Returns the host's subnets, route destinations and connected peers, except those of the mesh
 /// and our bridges. Blocks until the kernel responds.
@@ -24,11 +26,15 @@ pub fn host_networks() -> Result<BTreeSet<InUse>, Error> {
     let panicked = |_| Error::io("list addresses")(io::Error::other("the thread panicked"));
     let mut in_use = std::thread::scope(|scope| scope.spawn(list).join()).map_err(panicked)??;
     // Networks behind the default route show up only as the remote ends of open connections.
-    for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
-        let table = std::fs::read_to_string(table).unwrap_or_default();
-        in_use.extend(jaco_netmesh_core::connected_peers(&table, &in_use));
-    }
+    in_use.extend(jaco_netmesh_core::connected_peers(&established_connections(), &in_use));
     Ok(in_use)
+}
+
+/// Returns the local and the remote address of each. A kernel without IPv6 has no second table.
+fn established_connections() -> Vec<(IpAddr, IpAddr)> {
+    let sockets = [procfs::net::tcp(), procfs::net::tcp6()].into_iter().flatten().flatten();
+    let established = sockets.filter(|socket| socket.state == TcpState::Established);
+    established.map(|socket| (socket.local_address.ip(), socket.remote_address.ip())).collect()
 }
 
 /// Returns true for the mesh interface and our bridges.

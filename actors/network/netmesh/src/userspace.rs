@@ -6,7 +6,7 @@ use crate::keys::create_private_directory;
 use crate::tunnel::{Tunnel, TunnelStatus};
 use crate::{Config, Error, HelperCommand, links};
 use jaco_netmesh_core::{PeerChange, PublicKey};
-use rustix::fs::{FlockOperation, Mode, OFlags};
+use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::process::CommandExt;
@@ -153,7 +153,7 @@ impl Userspace {
             Err(rustix::io::Errno::NOENT) => return Ok(false),
             Err(error) => return Err(Error::io("open the helper's lock")(error.into())),
         };
-        Ok(rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive).is_err())
+        Ok(file.try_lock().is_err())
     }
 
     /// Returns the process id from the lock file. Ids are reused, so the process must have this

@@ -4,17 +4,14 @@
 //! systemd unit does not grant. Such a holder stays unknown.
 
 use jaco_model::spec::Protocol;
+use procfs::net::{self, TcpState};
+use procfs::process::{FDTarget, Process};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
-use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
+use std::fs;
+use std::net::SocketAddr;
 
 /// The number of descriptors that are examined in each process. Servers open their listeners early.
 const DESCRIPTORS_MAX: usize = 4_096;
-
-/// The state `TCP_LISTEN` in `/proc/net/tcp`.
-const LISTENING: &str = "0A";
 
 /// A protocol and a local address.
 pub(super) type Socket = (Protocol, SocketAddr);
@@ -26,11 +23,9 @@ pub(super) enum Holder {
     Program(String),
 }
 
-/// A line of `/proc/net/tcp` or its siblings.
-#[derive(Debug, PartialEq, Eq)]
+/// A socket that occupies its address.
 struct Bound {
     address: SocketAddr,
-    is_listening: bool,
     inode: u64,
 }
 
@@ -73,61 +68,38 @@ fn collides(bound: SocketAddr, wanted: SocketAddr) -> bool {
             || (wanted.ip().is_unspecified() && is_same_family))
 }
 
-/// Returns the listening TCP sockets, or all UDP sockets.
+/// Returns the listening TCP sockets, or all UDP sockets. A kernel without IPv6 has no second table.
 fn bound_sockets(protocol: Protocol) -> Vec<Bound> {
-    let paths = match protocol {
-        Protocol::Tcp => ["/proc/net/tcp", "/proc/net/tcp6"],
-        Protocol::Udp => ["/proc/net/udp", "/proc/net/udp6"],
-    };
-    let mut sockets = Vec::new();
-    for file in paths.into_iter().filter_map(|path| File::open(path).ok()) {
-        let lines = BufReader::new(file).lines().map_while(Result::ok);
-        // Listeners precede the connections, which may be many.
-        let bound = lines.filter_map(|line| parse(&line));
-        sockets.extend(bound.take_while(|bound| bound.is_listening || protocol == Protocol::Udp));
+    match protocol {
+        Protocol::Tcp => {
+            let sockets = [net::tcp(), net::tcp6()].into_iter().flatten().flatten();
+            let listening = sockets.filter(|socket| socket.state == TcpState::Listen);
+            listening.map(|tcp| Bound { address: tcp.local_address, inode: tcp.inode }).collect()
+        }
+        Protocol::Udp => {
+            let sockets = [net::udp(), net::udp6()].into_iter().flatten().flatten();
+            sockets.map(|udp| Bound { address: udp.local_address, inode: udp.inode }).collect()
+        }
     }
-    sockets
-}
-
-fn parse(line: &str) -> Option<Bound> {
-    let columns: Vec<&str> = line.split_whitespace().collect();
-    let [_, local, _, state, _, _, _, _, _, inode, ..] = columns[..] else { return None };
-    let (words, port) = local.split_once(':')?;
-    // The address is printed as 32-bit words in the byte order of the host.
-    let mut bytes = Vec::new();
-    for start in (0..words.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(words.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
-    }
-    let ip = match <[u8; 4]>::try_from(bytes.as_slice()) {
-        Ok(octets) => IpAddr::from(octets),
-        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes.as_slice()).ok()?),
-    };
-    let address = SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?);
-    Some(Bound { address, is_listening: state == LISTENING, inode: inode.parse().ok()? })
 }
 
 /// Returns the id of a process that has each of these sockets. This process is tried first.
 fn owners(inodes: &BTreeSet<u64>) -> BTreeMap<u64, u32> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let others = procfs::process::all_processes().into_iter().flatten();
     let mut owners = BTreeMap::new();
-    for pid in [std::process::id()].into_iter().chain(pids) {
+    for process in [Process::myself()].into_iter().chain(others).flatten() {
         if owners.len() == inodes.len() {
             break;
         }
-        let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        let held = descriptors.take(DESCRIPTORS_MAX).filter_map(|entry| inode_of(&entry.path()));
-        for inode in held.filter(|inode| inodes.contains(inode)) {
-            owners.entry(inode).or_insert(pid);
+        for descriptor in process.fd().into_iter().flatten().take(DESCRIPTORS_MAX).flatten() {
+            if let FDTarget::Socket(inode) = descriptor.target
+                && inodes.contains(&inode)
+            {
+                owners.entry(inode).or_insert(process.pid.cast_unsigned());
+            }
         }
     }
     owners
-}
-
-/// Returns the inode of the socket behind a descriptor.
-fn inode_of(descriptor: &Path) -> Option<u64> {
-    let target = fs::read_link(descriptor).ok()?;
-    target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
 }
 
 fn program(pid: u32) -> Option<String> {

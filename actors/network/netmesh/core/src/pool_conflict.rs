@@ -4,7 +4,7 @@ use crate::prefixes::overlap;
 use ipnet::Ipv4Net;
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// A prefix that the host uses outside JACO: the subnet of an address, or a route's destination.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,24 +57,20 @@ pub fn free_pool(in_use: &BTreeSet<InUse>) -> Option<Ipv4Net> {
     usable.min_by_key(|pool| overlaps(*pool, in_use).next().is_some())
 }
 
-/// Returns the remote addresses of established connections to the host, from a TCP socket table
-/// (proc_net(5)). This finds an operator who connects through the default route.
-pub fn connected_peers(table: &str, in_use: &BTreeSet<InUse>) -> Vec<InUse> {
-    let address = |field: &str| {
-        let hex = field.split_once(':')?.0;
-        // The tcp6 table lists IPv4 connections with IPv4-mapped addresses.
-        let hex = hex.strip_prefix("0000000000000000FFFF0000").unwrap_or(hex);
-        Some(Ipv4Net::from(Ipv4Addr::from(u32::from_str_radix(hex, 16).ok()?.to_ne_bytes())))
+/// Returns the remote ends of those connections, each given as its local and remote address, that
+/// lead to the host itself. This finds an operator who connects through the default route.
+pub fn connected_peers(connections: &[(IpAddr, IpAddr)], in_use: &BTreeSet<InUse>) -> Vec<InUse> {
+    // A socket of IPv6 has IPv4 connections under mapped addresses.
+    let host_prefix = |address: &IpAddr| match address.to_canonical() {
+        IpAddr::V4(address) => Some(Ipv4Net::from(address)),
+        IpAddr::V6(_) => None,
     };
-    let peer = |line: &str| {
-        let mut fields = line.split_ascii_whitespace().skip(1);
-        let local = address(fields.next()?)?;
-        let net = address(fields.next()?)?;
-        // State 01 is `TCP_ESTABLISHED`.
-        let counts = fields.next()? == "01" && in_use.iter().any(|own| own.net == local);
-        counts.then(|| InUse { net, interface: "an open connection".to_owned() })
+    let peer = |(local, remote): &(IpAddr, IpAddr)| {
+        let (local, net) = (host_prefix(local)?, host_prefix(remote)?);
+        let is_to_host = in_use.iter().any(|own| own.net == local);
+        is_to_host.then(|| InUse { net, interface: "an open connection".to_owned() })
     };
-    table.lines().filter_map(peer).collect()
+    connections.iter().filter_map(peer).collect()
 }
 
 #[cfg(test)]
@@ -115,11 +111,10 @@ mod tests {
 
     #[test]
     fn peers_of_the_hosts_own_addresses_are_in_use() {
-        let table = "sl local_address rem_address st\n\
-            0: 0201A8C0:0016 0302510A:D431 01\n\
-            1: 0201A8C0:0016 0402510A:D431 06\n\
-            2: 0120500A:D431 0220500A:0050 01\n";
-        let peers = connected_peers(table, &in_use(&["192.168.1.2/32"]));
+        let connections =
+            [("::ffff:192.168.1.2", "::ffff:10.81.2.3"), ("10.80.32.1", "10.80.32.2")]
+                .map(|(local, remote)| (local.parse().unwrap(), remote.parse().unwrap()));
+        let peers = connected_peers(&connections, &in_use(&["192.168.1.2/32"]));
         let peers: Vec<_> = peers.iter().map(ToString::to_string).collect();
         assert_eq!(peers, ["10.81.2.3/32 on an open connection"]);
     }

@@ -5,7 +5,7 @@ use super::protocol::{Hello, Request, Response, VERSION, receive, send};
 use super::{Arguments, Files};
 use crate::Error;
 use crate::keys::{KeyPair, create_private_directory};
-use rustix::fs::{FlockOperation, Mode, OFlags};
+use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -43,8 +43,7 @@ pub(super) fn lock(files: &Files) -> Result<File, Error> {
     let opened = rustix::fs::open(&files.lock, flags, Mode::RUSR | Mode::WUSR);
     let mut file =
         File::from(opened.map_err(|error| Error::io("open the helper's lock")(error.into()))?);
-    rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)
-        .map_err(|_| Error::Helper("another helper is already running".to_owned()))?;
+    file.try_lock().map_err(|_| Error::Helper("another helper is already running".to_owned()))?;
     let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
     written.map_err(Error::io("write the helper's lock"))?;
     Ok(file)

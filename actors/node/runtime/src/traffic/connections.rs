@@ -3,22 +3,29 @@
 use crate::engine::Engine;
 use crate::error::fault;
 use jaco_runtime_core::{Connections, EngineFault};
+use procfs::FromBufReadSI;
+use procfs::net::{TcpNetEntries, TcpState};
 use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::net::TcpStream;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+const READ_SOCKETS: &str = "read sockets";
 
 /// The address of Docker's resolver, which listens in the namespace of each container.
 const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
-/// `TCP_LISTEN`, and `TCP_ESTABLISHED` and `TCP_SYN_RECV`, of linux/net/tcp_states.h.
-const LISTEN: &[&str] = &["0A"];
-const OPEN: &[&str] = &["01", "03"];
-/// Prefix of an IPv4-mapped IPv6 address (RFC 4291, 2.5.5.2) in the table's notation, on
-/// little-endian and on big-endian machines.
-const MAPPED: [&str; 2] = ["0000000000000000FFFF0000", "00000000000000000000FFFF"];
+/// A TCP socket of either family.
+#[derive(Debug)]
+struct Socket {
+    local: SocketAddr,
+    peer: IpAddr,
+    state: TcpState,
+}
 
 impl Engine {
     /// Counts open TCP connections from matching addresses to `ports`, or to all listening ports if
@@ -29,16 +36,20 @@ impl Engine {
         ports: &BTreeSet<u16>,
         from: impl Fn(Ipv4Addr) -> bool,
     ) -> Result<Connections, EngineFault> {
+        let directory = self.network_directory(container).await?;
+        let table = read_sockets(&directory).await?;
         // The counter comes last, so that it includes a connection that the tables have missed.
-        let table = self.network_tables(container, &["tcp", "tcp6", "snmp"]).await?;
+        let snmp = directory.join("snmp");
+        let counters = tokio::fs::read_to_string(&snmp).await;
+        let counters = counters.map_err(|error| unreadable(&snmp, &error))?;
         let ports = if ports.is_empty() { &listening(&table) } else { ports };
-        let accepted = passive_opens(&table).unwrap_or_default();
+        let accepted = passive_opens(&counters).unwrap_or_default();
         Ok(Connections { open: open(&table, ports, from), accepted })
     }
 
     /// The TCP ports that a container listens on, without those on loopback.
     pub(crate) async fn open_ports(&self, container: &str) -> Result<BTreeSet<u16>, EngineFault> {
-        Ok(listening(&self.network_tables(container, &["tcp", "tcp6"]).await?))
+        Ok(listening(&self.sockets(container).await?))
     }
 
     /// The addresses on which the programs of a container listen for TCP.
@@ -46,7 +57,7 @@ impl Engine {
         &self,
         container: &str,
     ) -> Result<BTreeSet<SocketAddr>, EngineFault> {
-        Ok(listeners(&self.network_tables(container, &["tcp", "tcp6"]).await?))
+        Ok(listeners(&self.sockets(container).await?))
     }
 
     /// Connects from the host to a TCP port of a container.
@@ -65,8 +76,8 @@ impl Engine {
                 Err(_) => refusal = format!("port {port} does not answer"),
             }
         }
-        let table = self.network_tables(container, &["tcp", "tcp6"]).await?;
-        if !sockets(&table, LISTEN).any(|(_, listed, _)| listed == port) {
+        let table = self.sockets(container).await?;
+        if !listen_addresses(&table).any(|address| address.port() == port) {
             return Err(failed(format!("nothing listens on port {port}")));
         }
         if listening(&table).contains(&port) {
@@ -104,48 +115,49 @@ impl Engine {
         Ok(own)
     }
 
-    /// Concatenates files of proc_pid_net(5).
-    async fn network_tables(&self, container: &str, names: &[&str]) -> Result<String, EngineFault> {
-        const OP: &str = "read sockets";
+    async fn sockets(&self, container: &str) -> Result<Vec<Socket>, EngineFault> {
+        read_sockets(&self.network_directory(container).await?).await
+    }
+
+    /// Returns the directory of proc_pid_net(5) that shows the namespace of a container.
+    async fn network_directory(&self, container: &str) -> Result<PathBuf, EngineFault> {
         let found = self.inspect_container(container).await;
-        let found = found.map_err(|error| fault(OP, &error))?;
+        let found = found.map_err(|error| fault(READ_SOCKETS, &error))?;
         let pid = found.state.and_then(|state| state.pid).unwrap_or_default();
-        let mut lines = String::new();
-        for &table in names {
-            let path = format!("/proc/{pid}/net/{table}");
-            match tokio::fs::read_to_string(&path).await {
-                Ok(text) => lines += &text,
-                // A kernel without IPv6 has no second table.
-                Err(error) if table == "tcp6" && error.kind() == std::io::ErrorKind::NotFound => {}
-                Err(error) => {
-                    let reason = format!("{path}: {error}");
-                    return Err(EngineFault { op: OP, reason, retry: true });
-                }
-            }
-        }
-        Ok(lines)
+        Ok(format!("/proc/{pid}/net").into())
     }
 }
 
-/// The sockets of a table in these states: local address, local port and peer address.
-fn sockets<'a>(
-    table: &'a str,
-    states: &'a [&str],
-) -> impl Iterator<Item = (&'a str, u16, &'a str)> {
-    table.lines().filter_map(move |line| {
-        let mut fields = line.split_ascii_whitespace().skip(1);
-        let (local, port) = fields.next()?.rsplit_once(':')?;
-        let (peer, _) = fields.next()?.rsplit_once(':')?;
-        if !states.contains(&fields.next()?) {
-            return None;
+async fn read_sockets(directory: &Path) -> Result<Vec<Socket>, EngineFault> {
+    let mut sockets = Vec::new();
+    for name in ["tcp", "tcp6"] {
+        let path = directory.join(name);
+        let table = match tokio::fs::read(&path).await {
+            // A kernel without IPv6 has no second table.
+            Err(error) if name == "tcp6" && error.kind() == ErrorKind::NotFound => continue,
+            read => read.map_err(|error| unreadable(&path, &error))?,
+        };
+        let entries = TcpNetEntries::from_buf_read(&table[..], procfs::current_system_info());
+        for entry in entries.map_err(|error| unreadable(&path, &error))?.0 {
+            // A socket of IPv6 has IPv4 connections under mapped addresses (RFC 4291, 2.5.5.2).
+            let local = (entry.local_address.ip().to_canonical(), entry.local_address.port());
+            let peer = entry.remote_address.ip().to_canonical();
+            sockets.push(Socket { local: local.into(), peer, state: entry.state });
         }
-        Some((local, u16::from_str_radix(port, 16).ok()?, peer))
-    })
+    }
+    Ok(sockets)
 }
 
-fn open(table: &str, ports: &BTreeSet<u16>, from: impl Fn(Ipv4Addr) -> bool) -> u32 {
-    let counted = sockets(table, OPEN)
-        .filter(|(_, port, peer)| ports.contains(port) && address(peer).is_some_and(&from));
+fn unreadable(path: &Path, error: &impl Display) -> EngineFault {
+    EngineFault { op: READ_SOCKETS, reason: format!("{}: {error}", path.display()), retry: true }
+}
+
+fn open(table: &[Socket], ports: &BTreeSet<u16>, from: impl Fn(Ipv4Addr) -> bool) -> u32 {
+    let counted = table.iter().filter(|socket| {
+        matches!(socket.state, TcpState::Established | TcpState::SynRecv)
+            && ports.contains(&socket.local.port())
+            && matches!(socket.peer, IpAddr::V4(peer) if from(peer))
+    });
     u32::try_from(counted.count()).unwrap_or(u32::MAX)
 }
 
@@ -157,109 +169,74 @@ fn passive_opens(table: &str) -> Option<u64> {
     counters.find(|(name, _)| *name == "PassiveOpens")?.1.parse().ok()
 }
 
+fn listen_addresses(table: &[Socket]) -> impl Iterator<Item = SocketAddr> {
+    table.iter().filter(|socket| socket.state == TcpState::Listen).map(|socket| socket.local)
+}
+
 /// The listening ports that are reachable over IPv4. Of IPv6 sockets, only those on `::` qualify.
-fn listening(table: &str) -> BTreeSet<u16> {
-    let is_reachable = |local: &str| match address(local) {
-        Some(address) => !address.is_loopback(),
-        None => local.bytes().all(|digit| digit == b'0'),
+fn listening(table: &[Socket]) -> BTreeSet<u16> {
+    let is_reachable = |local: &SocketAddr| match local.ip() {
+        IpAddr::V4(address) => !address.is_loopback(),
+        IpAddr::V6(address) => address.is_unspecified(),
     };
-    sockets(table, LISTEN)
-        .filter(|(local, _, _)| is_reachable(local))
-        .map(|(_, port, _)| port)
-        .collect()
+    listen_addresses(table).filter(is_reachable).map(|local| local.port()).collect()
 }
 
-fn listeners(table: &str) -> BTreeSet<SocketAddr> {
-    sockets(table, LISTEN)
-        .filter_map(|(local, port, _)| Some(SocketAddr::new(any_address(local)?, port)))
-        .filter(|listener| listener.ip() != RESOLVER)
-        .collect()
-}
-
-/// Parses an address of either family. One of IPv6 is printed like four of IPv4.
-fn any_address(text: &str) -> Option<IpAddr> {
-    if let Some(address) = address(text) {
-        return Some(address.into());
-    }
-    let mut octets = [0_u8; 16];
-    for (index, word) in octets.chunks_mut(4).enumerate() {
-        word.copy_from_slice(&address(text.get(index * 8..(index + 1) * 8)?)?.octets());
-    }
-    Some(octets.into())
-}
-
-/// Parses an IPv4 address that the kernel printed as a hex number in native byte order.
-fn address(text: &str) -> Option<Ipv4Addr> {
-    let word = MAPPED.iter().find_map(|mapped| text.strip_prefix(mapped)).unwrap_or(text);
-    if word.len() != 8 {
-        return None;
-    }
-    let number = u32::from_str_radix(word, 16).ok()?;
-    Some(Ipv4Addr::from(number.to_ne_bytes()))
+fn listeners(table: &[Socket]) -> BTreeSet<SocketAddr> {
+    listen_addresses(table).filter(|listener| listener.ip() != RESOLVER).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::TcpListener;
 
-    const TABLE: &str = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when
-   0: 00000000:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 1
-   1: 0220500A:1F90 0120500A:C350 01 00000000:00000000 00:00000000 00000000 0 0 2
-   2: 0220500A:1F90 0120500A:C351 06 00000000:00000000 00:00000000 00000000 0 0 3
-   3: 0220500A:1F91 0120500A:C352 01 00000000:00000000 00:00000000 00000000 0 0 4
-   4: 0220500A:1F90 0320500A:C353 01 00000000:00000000 00:00000000 00000000 0 0 5
-";
-    const TABLE6: &str =
-        "  sl  local_address                         remote_address                        st
-   0: 00000000000000000000000000000000:1F90 00000000000000000000000000000000:0000 0A 0
-   1: 0000000000000000FFFF00000220500A:1F90 0000000000000000FFFF00000120500A:C350 01 0
-   2: 000080FE00000000FF9B3C02D4E1B5FE:1F90 000080FE00000000FF9B3C02D4E1B5FE:C350 01 0
-";
-
-    #[test]
-    #[cfg(target_endian = "little")]
-    fn the_engines_resolver_and_other_ports_on_loopback_do_not_count() {
-        assert_eq!((listening(TABLE), listening(TABLE6)), ([8080].into(), [8080].into()));
-        let local = "0: 0B00007F:9C41 0:0 0A\n1: 00000000000000000000000001000000:0050 0:0 0A\n";
-        assert_eq!(listening(local), BTreeSet::new());
+    fn socket(local: &str, peer: &str, state: TcpState) -> Socket {
+        Socket { local: local.parse().unwrap(), peer: peer.parse().unwrap(), state }
     }
 
     #[test]
-    #[cfg(target_endian = "little")]
-    fn established_connections_from_the_ingress_are_counted() {
-        let gateway = BTreeSet::from([Ipv4Addr::new(10, 80, 32, 1)]);
-        let ports = BTreeSet::from([8080]);
-        assert_eq!(open(TABLE, &ports, |peer| gateway.contains(&peer)), 1);
-        assert_eq!(open(TABLE6, &ports, |peer| gateway.contains(&peer)), 1);
-        let both = BTreeSet::from([Ipv4Addr::new(10, 80, 32, 1), Ipv4Addr::new(10, 80, 32, 3)]);
-        assert_eq!(open(TABLE, &BTreeSet::from([8080, 8081]), |peer| both.contains(&peer)), 3);
-        assert_eq!(open(TABLE, &ports, |_| false), 0);
-        assert_eq!(open("nonsense\n\n: : 01", &ports, |peer| gateway.contains(&peer)), 0);
+    fn only_listeners_beyond_loopback_open_a_port() {
+        let table = ["0.0.0.0:8080", "[::]:8081", "127.0.0.1:80", "[::1]:80", "127.0.0.11:40001"]
+            .map(|local| socket(local, "0.0.0.0", TcpState::Listen));
+        assert_eq!(listening(&table), [8080, 8081].into());
+        let named = Vec::from_iter(listeners(&table).iter().map(SocketAddr::to_string));
+        assert_eq!(named, ["0.0.0.0:8080", "127.0.0.1:80", "[::]:8081", "[::1]:80"]);
     }
 
     #[test]
-    #[cfg(target_endian = "little")]
-    fn listeners_of_both_families_are_named_without_the_engines_resolver() {
-        let local = "0: 0B00007F:9C41 0:0 0A\n1: 0100007F:0050 0:0 0A\n\
-                     2: 00000000000000000000000001000000:0050 0:0 0A\n";
-        let found = listeners(&[TABLE, TABLE6, local].concat());
-        let found = Vec::from_iter(found.iter().map(SocketAddr::to_string));
-        assert_eq!(found, ["0.0.0.0:8080", "127.0.0.1:80", "[::]:8080", "[::1]:80"]);
+    fn a_connection_is_open_from_its_handshake_until_it_closes() {
+        let table = [
+            socket("10.80.32.2:8080", "10.80.32.1", TcpState::SynRecv),
+            socket("10.80.32.2:8080", "10.80.32.1", TcpState::Established),
+            socket("10.80.32.2:8080", "10.80.32.1", TcpState::TimeWait),
+            socket("10.80.32.2:8081", "10.80.32.1", TcpState::Established),
+            socket("10.80.32.2:8080", "10.80.32.3", TcpState::Established),
+            socket("[fe80::1]:8080", "fe80::2", TcpState::Established),
+        ];
+        let gateway = Ipv4Addr::new(10, 80, 32, 1);
+        assert_eq!(open(&table, &[8080].into(), |peer| peer == gateway), 2);
+        assert_eq!(open(&table, &[8080, 8081].into(), |_| true), 4);
+    }
+
+    #[tokio::test]
+    async fn an_ipv4_connection_counts_in_the_table_of_either_family() {
+        let mapped = Ipv4Addr::LOCALHOST.to_ipv6_mapped();
+        let addresses = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(mapped)];
+        // The second cannot be bound on a kernel without IPv6.
+        for listener in addresses.into_iter().flat_map(|address| TcpListener::bind((address, 0))) {
+            let port = listener.local_addr().unwrap().port();
+            let _client = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.unwrap();
+            let table = read_sockets(Path::new("/proc/self/net")).await.unwrap();
+            assert_eq!(open(&table, &[port].into(), |peer| peer.is_loopback()), 1);
+        }
     }
 
     #[test]
-    fn a_connection_in_its_handshake_is_open() {
-        let table = "0: 0220500A:1F90 0120500A:C350 03\n";
-        assert_eq!(open(table, &[8080].into(), |_| true), 1);
-    }
-
-    #[test]
-    fn the_counter_of_accepted_connections_is_found_after_the_sockets() {
+    fn the_counter_of_accepted_connections_is_found_by_its_name() {
         let snmp = "Ip: Forwarding DefaultTTL\nIp: 1 64\n\
                     Tcp: RtoAlgorithm MaxConn ActiveOpens PassiveOpens AttemptFails\n\
                     Tcp: 1 -1 7 475 0\n";
-        let table = [TABLE, TABLE6, snmp].concat();
-        assert_eq!((passive_opens(&table), passive_opens(TABLE)), (Some(475), None));
-        assert_eq!(listening(&table), [8080].into());
+        assert_eq!((passive_opens(snmp), passive_opens("")), (Some(475), None));
     }
 }
