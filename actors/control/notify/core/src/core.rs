@@ -162,9 +162,7 @@ impl NotifyCore {
     /// Returns true if this member decides about the cluster's incidents. A paused cluster may be
     /// a trial of a backup, and raises none.
     fn decides(&self, state: &State) -> bool {
-        matches!(self.leader, Leader::Me(_))
-            && state.feature_level() >= level::INCIDENTS
-            && !state.is_paused()
+        matches!(self.leader, Leader::Me(_)) && !state.is_paused()
     }
 
     fn wake_at(&mut self, time: Option<Mono>) {
@@ -221,9 +219,6 @@ impl NotifyCore {
         let mut changes = self.term.promises.take_changes(now, state);
         let outcome = self.term.heartbeat_outcome.take();
         changes.extend(outcome.and_then(|outcome| outcome.into_change(state)));
-        if self.channels.is_empty() && state.feature_level() < level::ALERT_EVENTS {
-            return if changes.is_empty() { None } else { Some(self.proposal(changes)) };
-        }
         let settled = self.started(now.mono).plus(STARTUP / self.speed);
         changes.extend(self.finished(now, state));
         // A new leader may not have applied the last entries. A command, even an empty one, follows
@@ -241,12 +236,8 @@ impl NotifyCore {
             self.wake_at(Some(self.term.tracker.deadline()));
             return None;
         }
-        Some(self.proposal(changes))
-    }
-
-    fn proposal(&mut self, changes: Vec<IncidentChange>) -> Effect {
         let op = *self.term.proposal.insert(self.ops.next_id());
-        Effect::Propose { op, changes }
+        Some(Effect::Propose { op, changes })
     }
 
     /// Returns the deliveries to record, and the incidents to remove.

@@ -5,9 +5,9 @@
 use crate::Effect;
 use crate::settings::SURVEY_GAP;
 use jaco_kit_core::{Mono, Now, OpId, OpIds};
+use jaco_model::WallMs;
 use jaco_model::command::IncidentChange;
 use jaco_model::entity::{Deployment, Promise};
-use jaco_model::{WallMs, level};
 use jaco_queries::asks_to_survive;
 use jaco_scheduler::Survey;
 use jaco_state::State;
@@ -40,8 +40,7 @@ impl Promises {
         }
         self.not_before = now.plus(SURVEY_GAP);
         let mut deployments = state.deployments.values();
-        self.is_idle = state.feature_level() < level::SURVIVAL
-            || !deployments.any(|own| own.promise.is_some() || asks_to_survive(state, own));
+        self.is_idle = !deployments.any(|own| own.promise.is_some() || asks_to_survive(state, own));
         if self.is_idle {
             return None;
         }

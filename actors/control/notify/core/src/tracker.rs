@@ -2,10 +2,10 @@
 
 use crate::settings::{BATCH, CHECK_EVERY, CHECK_GAP, Delays, FLAP_WINDOW, FLAPS_MAX};
 use jaco_kit_core::{Mono, Now};
+use jaco_model::WallMs;
 use jaco_model::command::IncidentChange;
 use jaco_model::entity::{Incident, IncidentCause};
 use jaco_model::view::{Problem, ProblemKind};
-use jaco_model::{WallMs, level};
 use jaco_state::State;
 use jaco_why::Cause;
 use std::cell::LazyCell;
@@ -240,14 +240,8 @@ impl Timer {
 
 fn opening(now: Now, state: &State, problem: Problem, since: WallMs) -> IncidentChange {
     let since = jaco_why::killed_at(state, &problem).unwrap_or(since);
-    let mut causes = if state.feature_level() >= level::INCIDENT_CAUSES {
-        jaco_why::incident_causes(state, &problem, WallMs(now.wall.0))
-    } else {
-        Vec::new()
-    };
-    if state.feature_level() >= level::SURVIVAL {
-        causes.extend(part_in_loss(state, &problem, since));
-    }
+    let mut causes = jaco_why::incident_causes(state, &problem, WallMs(now.wall.0));
+    causes.extend(part_in_loss(state, &problem, since));
     IncidentChange::Open { problem, since, causes }
 }
 

@@ -18,7 +18,7 @@ use crate::{Dirty, Effect, Input, Settings};
 use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::command::{Command, RunStep, Step};
 use jaco_model::entity::Ipam;
-use jaco_model::{DeploymentName, Fault, Revision, WallMs, level};
+use jaco_model::{DeploymentName, Fault, Revision, WallMs};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -426,7 +426,7 @@ impl Core for Scheduler {
             }
             Input::LoadSampled(node, load) => {
                 self.local.pressure.record(now, node, load);
-                if self.settings.rebalances && self.state.feature_level() >= level::REBALANCING {
+                if self.settings.rebalances {
                     self.local.rebalancer.watch(&self.local.pressure, now.mono);
                 }
             }

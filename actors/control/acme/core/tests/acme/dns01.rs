@@ -1,13 +1,11 @@
 //! Tests of DNS-01: records propagate before validation and are removed afterwards.
 
 use crate::fault_indexes;
-use crate::world::{HOUR, World, deployment};
+use crate::world::{HOUR, World};
 use jaco_acme_core::{AcmeCore, Call, CallFailure, CallResponse, Effect, Input};
 use jaco_kit_core::{Core, Mono, Now, Wall};
-use jaco_model::command::Command;
 use jaco_model::level;
 use jaco_model::spec::SecretText;
-use jaco_model::spec::{DnsMethod, DnsProvider};
 use proptest::prelude::*;
 use std::sync::Arc;
 
@@ -143,22 +141,10 @@ fn a_record_is_not_removed_under_an_order_that_needs_it() {
 }
 
 #[test]
-fn cloud_providers_are_kept_from_older_members() {
-    for method in [
-        DnsMethod::Cloudflare { token_secret: "key".to_owned() },
-        DnsMethod::Route53 { credentials_secret: "key".to_owned(), zone_id: None },
-    ] {
-        let Command::Apply(mut request) = deployment(&[]) else { unreachable!() };
-        request.spec.acme_dns.insert("zone".to_owned(), DnsProvider::new(method));
-        assert_eq!(Command::Apply(request).describe().needs.unwrap().level, level::COMPOSE);
-    }
-}
-
-#[test]
 fn nothing_is_ordered_until_the_driver_has_the_settings_of_the_cluster() {
     let mut world = World::with_dns01();
     let cluster = Arc::make_mut(world.state.cluster.as_mut().unwrap());
-    cluster.feature_level = level::SECRET_SETTINGS;
+    cluster.feature_level = level::FLOOR;
     cluster.settings.insert("acme_ca".to_owned(), "https://private.example".to_owned());
     let now = Now { mono: Mono(0), wall: Wall(world.state.cluster_time().0) };
     let mut core = AcmeCore::new(world.settings.clone());

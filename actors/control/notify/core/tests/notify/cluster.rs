@@ -54,7 +54,7 @@ impl Cluster {
         };
         cluster.apply(fixtures::init("c1", fixtures::node("n0", "n0", 1), None));
         cluster.written = 0;
-        for line in [&format!("level {}", level::INCIDENTS), "up n1 n2", "boot"] {
+        for line in [&format!("level {}", level::FLOOR), "up n1 n2", "boot"] {
             cluster.run(line);
         }
         cluster

@@ -28,7 +28,7 @@ fn alerts_are_as_written() {
 #[test]
 fn only_a_change_in_the_outcome_of_the_heartbeat_is_written() {
     let mut cluster = Cluster::new();
-    for line in ["level 9", "leader n0", "heartbeat a", "wait 60"] {
+    for line in ["leader n0", "heartbeat a", "wait 60"] {
         cluster.run(line);
     }
     let before = cluster.written;

@@ -77,9 +77,9 @@ let is_end = alert.ended.is_some();
 }
 
 #[test]
-fn nothing_is_written_without_a_channel_or_while_all_is_well() {
+fn nothing_is_written_while_all_is_well() {
     let mut cluster = started();
-    for line in ["leader n1", "wait 600", "channels", "down n2", "wait 600"] {
+    for line in ["leader n1", "wait 600", "channels", "wait 600"] {
         cluster.run(line);
     }
     assert_eq!((cluster.written, cluster.accepted.len()), (0, 0));

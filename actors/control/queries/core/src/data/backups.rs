@@ -13,8 +13,7 @@ pub fn take_over_commands(state: &State) -> Vec<String> {
     owned.map(|target| take_over_command(target)).collect()
 }
 
-/// Returns true if a user has asked for this backup. The audit log has that at every feature
-/// level, so the protection of such a backup does not wait for the end of an upgrade.
+/// Returns true if the audit log shows that a user has asked for this backup.
 pub fn is_requested(state: &State, operation: &DataOperation) -> bool {
     let group = operation.group.to_string();
     let since = state.audit().rev().take_while(|event| event.ts >= operation.created_at);

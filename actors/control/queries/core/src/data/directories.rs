@@ -21,8 +21,8 @@ pub struct DirectoryHolder<'a> {
 /// own deployment, and those of others that leave the directory. If no replica writes there,
 /// they are the nodes' records of earlier writers.
 ///
-/// The records cannot replace the replicas: they exist only from feature level 6, name one node
-/// for each slot, and omit a replica that is placed but has no container yet.
+/// The records cannot replace the replicas: they lack the writers from before feature level 6, name
+/// one node for each slot, and omit a replica that is placed but has no container yet.
 pub fn directory_holders<'a>(
     state: &'a State,
     spec: &DeploymentSpec,

@@ -2,7 +2,7 @@
 
 use jaco_model::entity::{Instance, Volume};
 use jaco_model::spec::VolumeSpec;
-use jaco_model::{ErrorCode, Fault, Revision, level};
+use jaco_model::{ErrorCode, Fault, Revision};
 use jaco_state::State;
 
 /// Returns true if the instance's node has had data in the volume, so that the instance must
@@ -12,8 +12,7 @@ pub fn expects_data(state: &State, instance: &Instance, spec: &VolumeSpec) -> bo
     let Some(volume) = state.volumes.get(&key) else { return false };
     // With another driver or with options, the data is elsewhere and outlives the volume.
     let contains_data = spec.driver == "local" && spec.driver_opts.is_empty();
-    state.feature_level() >= level::LOST_DATA
-        && contains_data
+    contains_data
         && !spec.external
         && spec.recreate_after.is_none()
         && !volume.removing

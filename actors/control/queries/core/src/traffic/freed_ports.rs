@@ -1,7 +1,6 @@
 //! The default ports of JACO that services can publish, because the nodes listen elsewhere.
 
 use jaco_model::entity::Node;
-use jaco_model::level;
 use jaco_state::State;
 
 /// Returns those of the ports 7000, 7001 and 51820 that every node has moved away from.
@@ -12,7 +11,7 @@ pub fn freed_ports(state: &State) -> Vec<u16> {
             own[*index].is_some() && !own.contains(&Some(*port))
         })
     };
-    if state.feature_level() < level::MOVED_PORTS || state.nodes.is_empty() {
+    if state.nodes.is_empty() {
         return Vec::new();
     }
     let defaults = [7000, 7001, 51820].into_iter().enumerate();

@@ -17,7 +17,7 @@ pub fn check_guards_kept(warnings: &[Warning]) -> Result<(), Fault> {
 
 /// Builds the refusal of [`check_guards_kept`] from the messages of its warnings.
 pub fn ask_to_drop_guards(messages: &[String]) -> Fault {
-    let hint = "keep the access rule, or confirm with --yes (jaco 0.7 or later; in the API, `drop_guards`)";
+    let hint = "keep the access rule, or confirm with --yes (in the API, `drop_guards`)";
     lost_guard(messages.join("; ")).with_confirmation("drop_guards").with("hint", hint)
 }
 

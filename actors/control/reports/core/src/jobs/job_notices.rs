@@ -2,7 +2,7 @@
 
 use jaco_model::entity::{Desired, Instance, InstanceState, RevisionRecord};
 use jaco_model::spec::{RestartCondition, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use jaco_queries::{
     closed_routes, kept_access_warnings, maintenance_warnings, rollback_guard_warnings,
 };
@@ -28,9 +28,6 @@ pub fn rollback_warnings(
         warnings.extend(rollback_guard_warnings(state, &undone.spec, &current.spec));
         warnings.extend(maintenance_warnings(&undone.spec, &current.spec));
         warnings.extend(closed_routes(state, &undone.spec, Some(&current.spec), is_visible));
-    }
-    if state.feature_level() < level::JOBS {
-        return warnings;
     }
     for (record, job) in
         undone.iter().flat_map(|record| record.spec.services.values().map(move |job| (record, job)))
@@ -98,9 +95,6 @@ fn failed_job(state: &State, name: &DeploymentName, service: &ServiceName) -> Op
 /// Returns a notice for each service that looks like a job but is none: it is never restarted,
 /// still runs, and listens nowhere.
 pub fn unawaited_notices(state: &State, name: &DeploymentName) -> Vec<Warning> {
-    if state.feature_level() < level::JOBS {
-        return Vec::new();
-    }
     let Some(current) = state.current(name) else { return Vec::new() };
     let is_at_work = |instance: &Instance| {
         instance.desired == Desired::Run

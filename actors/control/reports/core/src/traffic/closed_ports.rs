@@ -2,16 +2,13 @@
 //! failed the rollout.
 
 use jaco_model::entity::{Desired, Instance, RolloutState};
-use jaco_model::{DeploymentName, Fault, ServiceName, level};
+use jaco_model::{DeploymentName, Fault, ServiceName};
 use jaco_queries::{inherited_route_ports, judged_ports, unreachable_by_routes};
 use jaco_state::State;
 
 /// Returns true if a route has a new port or service, and the rollout that judges it has not begun.
 /// The deployment looks converged until then, because no container changes.
 pub fn awaits_route_rollout(state: &State, name: &DeploymentName) -> bool {
-    if state.feature_level() < level::ROUTE_PORTS {
-        return false;
-    }
     let Some(current) = state.current(name) else { return false };
     current.spec.services.keys().any(|service| {
         let key = (name.clone(), service.clone());

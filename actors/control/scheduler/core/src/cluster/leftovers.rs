@@ -15,7 +15,7 @@ use crate::pass::slot_view::SlotView;
 use crate::pass::timers::VisitTimers;
 use jaco_model::command::Step;
 use jaco_model::entity::Instance;
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 
 /// Removes a slot whose instances are all retired and on down nodes, or records why it stays.
@@ -37,7 +37,7 @@ pub(crate) fn remove_abandoned(
             waiting = Some(reason);
         }
     }
-    if waiting.is_none() && state.feature_level() >= level::LEFTOVERS {
+    if waiting.is_none() {
         decisions.push(Step::RemoveReplica { replica: slot.id.clone() });
     } else if waiting != slot.stored_reason() {
         decisions.explain(&slot.id, waiting);

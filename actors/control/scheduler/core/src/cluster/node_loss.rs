@@ -234,7 +234,6 @@ fn delay(
 }
 
 fn grace_ends(snapshot: Snapshot<'_>, since: Option<WallMs>, grace: Millis) -> WallMs {
-    // At feature level 1 the state does not record when a node went down.
     let since = since.unwrap_or(snapshot.timestamp());
     WallMs(since.0.saturating_add(grace.0))
 }

@@ -4,8 +4,8 @@
 use crate::deploy::rollout_health::ReplicaHealth;
 use crate::deploy::rollout_monitor::is_monitored;
 use crate::pass::service::Service;
+use jaco_model::Revision;
 use jaco_model::entity::{RevisionRecord, RevisionStatus, Rollout, RoutePorts};
-use jaco_model::{Revision, level};
 use jaco_queries::{
     closed_route_fault, has_sidecar, inherited_route_ports, judged_ports, lost_route_ports,
     may_listen_later,
@@ -20,7 +20,7 @@ pub(crate) fn evaluate_slots(state: &State, service: &mut Service<'_>, rollout: 
     let Service { record, spec, .. } = *service;
     let is_exempt =
         rollout.is_rollback || service.job.is_some() || has_sidecar(&record.spec, &spec.name);
-    if is_exempt || state.feature_level() < level::ROUTE_PORTS {
+    if is_exempt {
         return;
     }
     let ports = judged_ports(&record.spec, &spec.name);
@@ -69,9 +69,7 @@ pub(crate) fn inherited_from(
     service: &Service<'_>,
     rollout: &Rollout,
 ) -> Option<Revision> {
-    if state.feature_level() < level::ROUTE_PORTS
-        || inherited_ports(state, service, rollout).is_empty()
-    {
+    if inherited_ports(state, service, rollout).is_empty() {
         return None;
     }
     Some(revision_before(state, rollout)?.number)

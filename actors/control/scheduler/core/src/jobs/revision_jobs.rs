@@ -17,7 +17,7 @@ use crate::pass::service::Service;
 use crate::pass::slot_view::SlotView;
 use jaco_model::entity::{Instance, RevisionRecord, Rollout, RolloutState, Trigger};
 use jaco_model::work::WorkKind;
-use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::State;
 
 /// The way out of a failed restart of a job. An old migration may never succeed again.
@@ -66,7 +66,7 @@ pub(crate) fn may_waive(state: &State, service: &Service<'_>) -> bool {
 pub(crate) fn has_open_job(state: &State, record: &RevisionRecord) -> bool {
     let services = record.spec.services.values();
     let mut jobs = services.filter(|spec| !spec.is_scheduled() && record.spec.job(spec).is_some());
-    state.feature_level() >= level::JOBS && jobs.any(|job| !state.has_job_passed(record, &job.name))
+    jobs.any(|job| !state.has_job_passed(record, &job.name))
 }
 
 /// Handles the slot of a job whose node is lost. Returns false if the rules for singletons apply

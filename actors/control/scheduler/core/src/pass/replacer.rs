@@ -16,7 +16,7 @@ use crate::pass::snapshot::Snapshot;
 use crate::pass::waiting_reasons;
 use crate::placement::capacity::NodeIndex;
 use jaco_model::spec::{UpdateOrder, UpdatePolicy};
-use jaco_model::{Fault, NodeId, level};
+use jaco_model::{Fault, NodeId};
 use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -131,7 +131,7 @@ impl<'a> Replacer<'a> {
         self.stopping.insert(service.key.clone());
         if is_serving
             && let Some(node) = node
-            && may_stage(state, service, index, &placer.cluster().nodes()[node].node.id)
+            && may_stage(service, index, &placer.cluster().nodes()[node].node.id)
         {
             placer.place(service, index, node, decisions);
         } else {
@@ -252,8 +252,7 @@ fn take_from_budget(
 
 /// Returns true if the successor can be staged while the old instance serves. Both must be on the
 /// same node, because only then can the node guarantee that they never run together.
-fn may_stage(state: &State, service: &Service<'_>, index: usize, node: &NodeId) -> bool {
+fn may_stage(service: &Service<'_>, index: usize, node: &NodeId) -> bool {
     service.slots[index].outdated.iter().all(|old| old.node == *node)
-        && state.feature_level() >= level::STAGING
         && service.record.is_stop_first(&service.spec.name)
 }

@@ -4,9 +4,9 @@ use crate::cluster::node_status::must_leave;
 use crate::deploy::rollout_health::ReplicaHealth;
 use crate::pass::awaited;
 use crate::pass::decisions::Decisions;
-use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Replica, Run, Slot};
+use jaco_model::entity::{Desired, Instance, InstanceState, Replica, Run, Slot};
 use jaco_model::work::Disruption;
-use jaco_model::{ErrorCode, Fault, Generation, ReplicaId, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Generation, ReplicaId, WallMs};
 use jaco_queries::is_delayed_by_node;
 use jaco_state::State;
 use std::sync::Arc;
@@ -150,9 +150,7 @@ impl<'a> SlotView<'a> {
         let has_recovered = |old: &&Instance| {
             let Some(node) = state.nodes.get(&old.node) else { return false };
             let is_steady = node.steadiness.damped_until(state.cluster_time()).is_none();
-            let is_dated = state.feature_level() >= level::LIVENESS_TIMES;
-            let since = node.liveness_since;
-            let is_back = since.map_or(!is_dated, |since| since >= newest.created_at);
+            let is_back = node.liveness_since.is_some_and(|since| since >= newest.created_at);
             old.status.state.is_ready() && is_steady && is_back
         };
         let is_serving = newest.status.state.is_ready();
@@ -339,16 +337,6 @@ fn must_move(state: &State, instance: &Instance) -> bool {
     let is_evicted = (node.drain.is_some() && must_leave(state, instance))
         || (node.leaving.is_some() && state.job_of(instance).is_some())
         || is_delayed_by_node(state, instance);
-    // Awaited services also finish below the feature level of jobs.
-    let is_awaited = || {
-        state.current_specs_of(instance).is_some_and(|(spec, service)| spec.job(service).is_some())
-    };
-    let may_finish = || {
-        state.is_running_job(instance)
-            || awaited::delays_move(state, instance)
-            || (node.drain == Some(Drain::Move)
-                && instance.status.state.has_process()
-                && is_awaited())
-    };
+    let may_finish = || state.is_running_job(instance) || awaited::delays_move(state, instance);
     is_evicted && matches!(instance.slot, Slot::Index(_)) && !may_finish()
 }

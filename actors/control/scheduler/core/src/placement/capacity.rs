@@ -95,7 +95,7 @@ impl<'a> ClusterCapacity<'a> {
             reserved: BTreeMap::new(),
         };
         for volume in state.volumes.values().filter(|volume| !volume.removing) {
-            // Below feature level 6, a host that has returned has a second record of its volume.
+            // A host that has returned below feature level 6 has a second record of its volume.
             let returned = || {
                 let node = state.returned_node(&volume.node)?;
                 state.volumes.get(&(volume.name.clone(), node.id.clone()))?;

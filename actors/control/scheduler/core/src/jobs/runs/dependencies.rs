@@ -15,8 +15,8 @@ pub(super) fn check_new_container(state: &State, run: &Run) -> Result<(), Fault>
     }
     let Some(record) = state.revision(&run.deployment, run.revision) else { return Ok(()) };
     let awaited = awaited(&record.spec, run);
-    // The conditions describe the current revision. A run is left with another one only below
-    // `level::UPDATED_WAITING_RUNS`, or if its schedule is gone.
+    // The conditions describe the current revision. A run is left with another one only if its
+    // schedule is gone, or if its revision was replaced below feature level 7.
     let current =
         state.current(&run.deployment).and_then(|current| current.hashes.get(&run.service));
     if !awaited.is_empty() && current != record.hashes.get(&run.service) {

@@ -165,9 +165,3 @@ fn a_rollback_does_not_take_a_directory_for_a_file_again() {
     site.wait(60);
     assert!(site.has_member("web"));
 }
-
-#[test]
-fn an_observed_directory_needs_its_level() {
-    let needs = jaco_fixtures::apply(with_site(true)).describe().needs;
-    assert_eq!(needs.map(|feature| feature.level), Some(level::OBSERVED_BINDS));
-}

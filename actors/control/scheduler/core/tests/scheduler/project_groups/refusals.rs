@@ -1,11 +1,11 @@
-//! The commands that would part a project's data, or that need a level or a right.
+//! The commands that would part a project's data, or that need a target or a right.
 
 use super::{SITE, Site, plain, project};
 use crate::world::{World, data, fault, moves, shop};
 use jaco_fixtures::data::backup_spec;
+use jaco_model::Revision;
 use jaco_model::command::{Command, Rollback};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{Revision, level};
 use jaco_state::Candidate;
 use std::collections::BTreeSet;
 
@@ -66,12 +66,7 @@ fn replicas_that_cannot_share_the_node_are_refused() {
 }
 
 #[test]
-fn the_keys_need_their_level_and_a_target() {
-    let level_of = |spec| jaco_fixtures::apply(spec).describe().needs.map(|feature| feature.level);
-    let mut spec = project(SITE);
-    assert_eq!(level_of(spec.clone()), Some(level::OBSERVED_BINDS));
-    spec.project_data.as_mut().unwrap().kept_out.clear();
-    assert_eq!(level_of(spec), Some(level::PROJECT_DATA));
+fn the_backup_of_a_project_needs_a_target() {
     let refusal = World::new(3).apply(backed_up(SITE, "offsite")).unwrap_err();
     assert_eq!(refusal.detail("field"), Some("x-jaco.backup.to"));
 }

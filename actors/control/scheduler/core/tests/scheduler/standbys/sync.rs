@@ -1,12 +1,10 @@
 //! Tests of the sync record by which a group is in sync.
 
 use super::bad_days::{database, declare, report};
-use super::{AUTO, Cluster, revision};
-use crate::world::apply_request;
+use super::{AUTO, Cluster};
 use jaco_fixtures::data::{self as fixtures, group_key};
 use jaco_model::command::{Command, DataReport, Rescue, StandbyReport, SyncReport};
 use jaco_model::entity::{DataPhase, OutOfSync, StandbySync, SyncRecord};
-use jaco_model::{ErrorCode, level};
 use jaco_state::{NoLease, NoSync};
 
 pub(super) const SYNC: &str = "db volume=data standby=sync";
@@ -204,11 +202,4 @@ fn a_rescue_ends_each_record() {
     cluster.world.send(Command::Rescue(Box::new(rescue))).unwrap();
     assert_eq!(cluster.sync().record, None);
     assert_eq!(cluster.sync().reason, Some(OutOfSync::Recovered));
-}
-
-#[test]
-fn an_older_level_refuses_sync() {
-    let apply = Command::Apply(Box::new(apply_request(revision(SYNC))));
-    let refusal = apply.describe().needs.unwrap().check(level::STANDBYS).unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::VersionSkew);
 }
