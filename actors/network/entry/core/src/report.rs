@@ -10,7 +10,6 @@ use crate::{Family, HostNetwork, Settings, reach};
 use jaco_kit_core::Mono;
 use jaco_model::command::Command;
 use jaco_model::entity::{AddressReport, EntryReach, EntryReport};
-use jaco_model::level;
 use jaco_state::State;
 use std::net::IpAddr;
 
@@ -73,9 +72,6 @@ impl Report {
         settings: &Settings,
         host: &HostNetwork,
     ) -> EntryReach {
-        if state.feature_level() < level::ENTRY_REACH {
-            return EntryReach::default();
-        }
         let stored =
             state.entry_report(turn.me).map(|report| report.reach.clone()).unwrap_or_default();
         let addresses = reach::visited_addresses(state, settings, host);

@@ -256,7 +256,7 @@ mod tests {
             backed_up_at: None,
             last_run: None,
             created_at: WallMs(0),
-            feature_level: 1,
+            feature_level: level::NEWEST,
             hash_key: String::new(),
             cluster_time: WallMs(time),
             history_limit: 10,
@@ -294,15 +294,11 @@ mod tests {
     }
 
     #[test]
-    fn the_level_and_the_setting_for_probes_reach_the_proxy() {
+    fn the_setting_for_probes_reaches_the_proxy() {
         let me = NodeId::new("n1");
         let retry = std::time::Duration::from_secs(5);
         let mut core = IngressCore::new(Settings { me, http: vec![], https: vec![], retry });
         core.step(Now::default(), state(1, None));
-        assert_eq!(core.table().probe_mode, ProbeMode::Connections);
-        let mut raised = core.state().clone();
-        Arc::make_mut(raised.cluster.as_mut().unwrap()).feature_level = level::FAILING_ROUTES;
-        core.step(Now::default(), Input::StateChanged(Arc::new(raised)));
         let before = core.table().clone();
         let mut changed = core.state().clone();
         let cluster = Arc::make_mut(changed.cluster.as_mut().unwrap());

@@ -79,9 +79,9 @@ mod tests {
         };
         let mut state = State::default();
         let mut node = fixtures::node("n1", "n1", 1);
-        node.facts.version = level::first_version(level::DASHBOARD);
+        node.facts.version = level::first_version(level::FLOOR);
         commit(&mut state, fixtures::init("c1", node, None));
-        assert_eq!(upstreams(commit(&mut state, Command::raise_level(level::DASHBOARD))), None);
+        assert_eq!(upstreams(commit(&mut state, Command::raise_level(level::FLOOR))), None);
         let with_domain = commit(&mut state, set("dashboard.domain", "jaco.example.com"));
         assert_eq!(upstreams(with_domain).unwrap(), "");
         assert_eq!(upstreams(Input::DashboardPort(Some(4000))).unwrap(), "127.0.0.1:4000");

@@ -38,7 +38,7 @@ pub struct Hello {
     pub version: String,
     /// A digest of the build and the settings. A daemon adopts only a proxy with its own.
     pub identity: String,
-    /// False up to version 0.7.0.
+    /// False up to version 0.7.0, whose proxy may still run when all nodes upgrade at once.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub answers_dns: bool,
 }

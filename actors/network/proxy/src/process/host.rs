@@ -18,24 +18,6 @@ const IDLE_UNIT_INTERVAL: Duration = Duration::from_secs(10);
 
 const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Calls wait meanwhile, and a daemon kills a proxy that does not answer for 10 s.
-const SERVICE_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Like [`running_daemon`], but under systemd also finds version 0.1.0, which takes no lock.
-pub(super) async fn daemon_of_any_version() -> io::Result<Option<DaemonId>> {
-    let running = running_daemon().await?;
-    if running.is_some() || !is_under_systemd() {
-        return Ok(running);
-    }
-    // A daemon that hangs at its start, before it has the lock, changes no container.
-    if unit_state("jaco.service", SERVICE_TIMEOUT).await != UnitState::Active {
-        return Ok(None);
-    }
-    let arguments = ["show", "--property", "MainPID", "--value", "jaco.service"];
-    let answer = systemctl(&arguments, SERVICE_TIMEOUT).await?;
-    Ok(answer.parse::<u64>().ok().filter(|pid| *pid != 0).map(DaemonId))
-}
-
 /// Returns the daemon that holds the host's lock, also a frozen one. It does not connect to the
 /// lock, whose queue nothing empties.
 pub(super) async fn running_daemon() -> io::Result<Option<DaemonId>> {
@@ -70,7 +52,7 @@ pub(super) async fn until_unit_stops(unattended: &UnattendedMode) {
         let state = if has_daemon && detector.was_active() {
             UnitState::Unknown
         } else {
-            unit_state("jaco.socket", SYSTEMD_TIMEOUT).await
+            socket_unit_state().await
         };
         detector.record(state, has_daemon);
         if detector.is_stopped() {
@@ -80,8 +62,8 @@ pub(super) async fn until_unit_stops(unattended: &UnattendedMode) {
     }
 }
 
-async fn unit_state(unit: &str, within: Duration) -> UnitState {
-    match systemctl(&["is-active", unit], within).await.as_deref() {
+async fn socket_unit_state() -> UnitState {
+    match systemctl(&["is-active", "jaco.socket"]).await.as_deref() {
         Ok("active") => UnitState::Active,
         Ok("inactive") => UnitState::Inactive,
         Ok("failed") => UnitState::Failed,
@@ -93,10 +75,10 @@ fn is_under_systemd() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-async fn systemctl(arguments: &[&str], within: Duration) -> io::Result<String> {
+async fn systemctl(arguments: &[&str]) -> io::Result<String> {
     let mut command = Command::new("systemctl");
     command.args(arguments).env_remove("NOTIFY_SOCKET").kill_on_drop(true);
-    let output = timeout(within, command.output()).await??;
+    let output = timeout(SYSTEMD_TIMEOUT, command.output()).await??;
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 

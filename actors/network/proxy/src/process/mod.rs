@@ -151,7 +151,7 @@ impl Proxy {
     async fn look_for_daemon(&mut self, control: &ControlSocket) {
         if control.is_removed() {
             self.life.set_alone_with(None);
-        } else if let Ok(running) = host::daemon_of_any_version().await {
+        } else if let Ok(running) = host::running_daemon().await {
             self.life.record_running(self.clock.mono(), running);
         }
     }

@@ -453,9 +453,9 @@ fn a_run_resolves_names_but_is_in_none() {
     let mut cluster = webshop();
     for id in ["n1", "n2"] {
         let node = Arc::make_mut(cluster.state.nodes.get_mut(id).unwrap());
-        node.facts.version = level::first_version(level::JOBS);
+        node.facts.version = level::first_version(level::FLOOR);
     }
-    cluster.command(Command::raise_level(level::JOBS));
+    cluster.command(Command::raise_level(level::FLOOR));
     cluster.deliver_state();
     let questions = ["web A", "www A", "tasks.web A"];
     let before = questions.map(|question| cluster.resolve(WEB, question));

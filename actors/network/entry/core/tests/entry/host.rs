@@ -35,6 +35,7 @@ pub(crate) struct Host {
     /// It has carrier, but no other host gets its packets.
     pub(crate) is_split: bool,
     pub(crate) can_ask: bool,
+    /// It is set at first, so that only the tests of the uplink see a split host give way.
     pub(crate) loses_pings: bool,
     pub(crate) command_result: Option<Result<(), String>>,
 }
@@ -56,7 +57,7 @@ impl Host {
             has_default_route: true,
             is_split: false,
             can_ask: true,
-            loses_pings: false,
+            loses_pings: true,
             command_result: Some(Ok(())),
         }
     }

@@ -43,7 +43,7 @@ impl Lan {
             log: Vec::new(),
         };
         lan.apply(fixtures::init("c1", fixtures::node("n0", "n0", 1), None)).unwrap();
-        Arc::make_mut(lan.state.cluster.as_mut().unwrap()).feature_level = level::ENTRY;
+        Arc::make_mut(lan.state.cluster.as_mut().unwrap()).feature_level = level::FLOOR;
         for at in 0..3 {
             lan.set_status(at, NodeStatus::Ready);
             lan.start(at);

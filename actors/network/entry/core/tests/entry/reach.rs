@@ -4,7 +4,6 @@ use crate::lan::Lan;
 use crate::script::run;
 use jaco_entry_core::{Family, Input};
 use jaco_model::entity::{MeshFacts, MeshKind, Node};
-use jaco_model::level;
 use jaco_queries::wanted_entry_records;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,10 +16,10 @@ const WITHOUT_N0: &str = "192.168.1.11 192.168.1.12 fd00::11 fd00::12";
 /// Returns hosts whose own addresses are their public ones, and whose pings are out of step.
 fn lan_with(setting: &str, prepare: impl FnOnce(&mut Lan)) -> Lan {
     let mut lan = Lan::new();
-    Arc::make_mut(lan.state.cluster.as_mut().unwrap()).feature_level = level::ENTRY_REACH;
     for (at, host) in lan.hosts.iter_mut().enumerate() {
         let own = [format!("192.168.1.1{at}"), format!("fd00::1{at}")];
         host.settings.public = own.map(|address| address.parse().unwrap()).into();
+        host.loses_pings = false;
     }
     prepare(&mut lan);
     run(&mut lan, setting);

@@ -44,7 +44,7 @@ impl World {
             output: String::new(),
         };
         world.apply(fixtures::init("c1", fixtures::node("n1", "n1", 1), None)).unwrap();
-        Arc::make_mut(world.state.cluster.as_mut().unwrap()).feature_level = level::ENTRY;
+        Arc::make_mut(world.state.cluster.as_mut().unwrap()).feature_level = level::FLOOR;
         for (id, raft_id) in [("n2", 2), ("n3", 3)] {
             world.state.nodes.insert(id.into(), Arc::new(fixtures::node(id, id, raft_id)));
         }

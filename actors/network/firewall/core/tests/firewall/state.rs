@@ -269,7 +269,7 @@ fn the_entry_counts_as_an_address_of_each_node() {
     apply.spec.services.values_mut().for_each(|service| service.ports = vec![at_entry(8080)]);
     let mut state = state(vec![init(Some(Ipam::default())), Command::Apply(apply)]);
     assert!(policy_of(state.clone()).unwrap().published_tcp.is_empty());
-    Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::ENTRY;
+    Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::FLOOR;
     let set = [("entry.address".to_owned(), "192.168.7.50".to_owned())].into();
     let command = Command::ChangeSettings { set, remove: [].into() };
     let envelope = fixtures::envelope(3, fixtures::START + 3, "local", command);

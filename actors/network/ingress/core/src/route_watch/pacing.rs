@@ -3,7 +3,7 @@
 use crate::table::Service;
 use jaco_kit_core::Mono;
 use jaco_model::spec::{RouteTarget, UpstreamProtocol};
-use jaco_model::{DeploymentName, ServiceName, level};
+use jaco_model::{DeploymentName, ServiceName};
 use jaco_state::State;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -23,10 +23,6 @@ pub enum ProbeMode {
 
 impl ProbeMode {
     pub(crate) fn of(state: &State) -> ProbeMode {
-        // Below this level no finding can be reported, and users cannot turn the requests off.
-        if state.feature_level() < level::FAILING_ROUTES {
-            return ProbeMode::Connections;
-        }
         let value =
             state.cluster.as_ref().and_then(|cluster| cluster.settings.get("ingress.probes"));
         match value.map(String::as_str) {

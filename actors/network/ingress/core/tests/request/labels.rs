@@ -15,7 +15,7 @@ const HASH: &str = "$$2y$$05$$bvIG6Nmid91Mu9RcmmWZfO5HJIMCT8riNW0hEp8f6/FuA2/mHZ
 fn requests_go_where_the_old_proxy_sent_them_or_nowhere() {
     let mut faults = Vec::new();
     for (title, services, checks) in cases() {
-        let outcome = compiled(services, true, level_of(title));
+        let outcome = compiled(services, true);
         let spec = outcome.spec.as_ref().unwrap_or_else(|| panic!("{title}: {outcome:#?}"));
         let mut warnings: Vec<&str> =
             outcome.problems.warnings.iter().map(|warning| &*warning.message).collect();
@@ -47,7 +47,7 @@ fn requests_go_where_the_old_proxy_sent_them_or_nowhere() {
 #[test]
 fn without_the_setting_there_is_a_notice_and_no_route() {
     for (title, services, _) in cases().filter(|(_, services, _)| !services.contains("x-jaco")) {
-        let outcome = compiled(services, false, level_of(title));
+        let outcome = compiled(services, false);
         assert!(
             outcome.notices.iter().any(|notice| notice.contains("routes_from: labels")),
             "{title}"
@@ -65,7 +65,7 @@ fn cases() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
 }
 
 /// Compiles the document that the client sends, as the daemon does.
-fn compiled(services: &str, routes_from_labels: bool, level: u32) -> Outcome {
+fn compiled(services: &str, routes_from_labels: bool) -> Outcome {
     let mut text = "name: app\nservices:\n".to_owned();
     for line in services.replace("HASH", HASH).replace("- .", "- traefik.http.").lines() {
         let has_image = services.contains(&format!("{line}\n  image:"));
@@ -80,13 +80,7 @@ fn compiled(services: &str, routes_from_labels: bool, level: u32) -> Outcome {
     let options = LoadOptions { path, current_dir, routes_from_labels, ..LoadOptions::default() };
     let sent = emit(&load(&options, &files).expect("a project").compose);
     let document = parse_document(&sent, "sent").expect("a document");
-    let mut input = Input::new(&document, Vec::new());
-    input.cluster.level = level;
-    compile(&input)
-}
-
-fn level_of(title: &str) -> u32 {
-    if title.ends_with("at level 5") { 5 } else { jaco_model::level::NEWEST }
+    compile(&Input::new(&document, Vec::new()))
 }
 
 /// Completes `PORTS: ` with the ports of the routes that depend on an image which exposes those.
