@@ -12,7 +12,7 @@ use jaco_endpoints::view::BackupImages;
 use jaco_kit::task;
 use jaco_model::command::Command;
 use jaco_model::entity::BackupSchedule;
-use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_state::State;
 use jaco_targets::Patience;
 use jiff::civil::DateTime;
@@ -145,7 +145,7 @@ impl Backups {
             let state = self.member.states().borrow().clone();
             let schedule = self.schedule();
             let Some(node) = self.member.me().and_then(|me| state.nodes.get(&me)) else { continue };
-            if state.feature_level() >= level::RECOVERY && node.backups != schedule {
+            if node.backups != schedule {
                 let report = Command::ReportBackups { node: node.id.clone(), schedule };
                 // The next round repeats it.
                 let _ = self.member.propose(report).await;
@@ -220,9 +220,6 @@ impl Backups {
 
     /// Audits a backup, if the cluster can write.
     pub(crate) async fn record(&self, index: u64, complete: bool) {
-        if self.member.states().borrow().feature_level() < level::RECOVERY {
-            return;
-        }
         let Some(node) = self.member.me() else { return };
         let command = Command::RecordBackup { node, index, encrypted: true, complete };
         if let Err(fault) = self.member.propose(command).await {

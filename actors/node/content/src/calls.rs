@@ -40,7 +40,7 @@ impl Call for Keep {
     type Reply = IsComplete;
 }
 
-/// Makes a node fetch some chunks from the caller. A node older than 0.8 rejects it.
+/// Makes a node fetch some chunks from the caller.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FetchChunks {
     pub(crate) fetch_chunks: Vec<ContentId>,
@@ -52,7 +52,7 @@ impl Call for FetchChunks {
     type Reply = ();
 }
 
-/// Asks which of some chunks a node has. A node older than 0.6 rejects it.
+/// Asks which of some chunks a node has.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FindChunks {
     pub(crate) find_chunks: Vec<ContentId>,
@@ -64,7 +64,7 @@ impl Call for FindChunks {
     type Reply = Vec<ContentId>;
 }
 
-/// Asks for the plaintext size of each chunk of some content. An older node rejects it.
+/// Asks for the plaintext size of each chunk of some content.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ChunkSizes {
     pub(crate) chunk_sizes: ContentId,
@@ -76,7 +76,7 @@ impl Call for ChunkSizes {
     type Reply = Vec<usize>;
 }
 
-/// Makes a node decrypt a chunk, which removes a damaged one. An older node rejects it.
+/// Makes a node decrypt a chunk, which removes a damaged one.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CheckChunk {
     pub(crate) check_chunk: ContentId,
@@ -88,7 +88,7 @@ impl Call for CheckChunk {
     type Reply = ();
 }
 
-/// Reads one piece of an index, or of a chunk if either node is older than 0.6.
+/// Reads one piece of an index. Version 0.9.0 also asks for a chunk that a stream has left out.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ReadPiece {
@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_calls_of_0_5_keep_their_bytes() {
+    fn the_calls_keep_their_bytes() {
         let id = || ContentId::new("ab");
         assert_eq!(Has { has: id() }.encode(), br#"{"has":"ab"}"#);
         assert_eq!(Keep { keep: id() }.encode(), br#"{"keep":"ab"}"#);

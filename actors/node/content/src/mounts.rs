@@ -9,7 +9,7 @@ use crate::error::{Result, blocking};
 use crate::store::Store;
 use crate::writes;
 use jaco_model::spec::{FileMount, FileSource, IdShift, ObjectKind};
-use jaco_model::{DeploymentName, WallMs, level};
+use jaco_model::{DeploymentName, WallMs};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
@@ -65,7 +65,7 @@ impl Store {
     }
 
     /// Removes the files that no instance of this node mounts. A written file stays until the user
-    /// gives it up; below [`level::WRITTEN_FILES`], as long as its deployment names it.
+    /// gives it up.
     pub async fn remove_unused_mounts(&self) -> Result<()> {
         let reported = self.report_writes().await;
         for tree in self.discard_unused().await? {
@@ -97,14 +97,13 @@ impl Store {
         let roots =
             [false, true].map(|is_secret| mount_root(&self.data_dir, &self.run_dir, is_secret));
         let data_dir = self.data_dir.clone();
-        let keeps_writes = state.feature_level() >= level::WRITTEN_FILES;
         blocking(move || {
             let mut trees = BTreeSet::new();
             for root in roots.iter().filter(|root| check_private(root).is_ok()) {
                 for path in
                     unpacked(root)?.difference(&used).filter(|path| !claimed.contains(*path))
                 {
-                    let is_kept = keeps_writes && !writes::lacks_origin(path);
+                    let is_kept = !writes::lacks_origin(path);
                     if path.is_dir() {
                         trees.insert(retire(path)?);
                     } else if !(is_kept && writes::is_written(path)?) {

@@ -19,8 +19,8 @@ pub struct RangeReader {
     store: Arc<Store>,
     id: ContentId,
     chunks: Arc<[ContentId]>,
-    /// The size of each chunk. An older member does not report them.
-    sizes: Option<Arc<[usize]>>,
+    /// The size of each chunk.
+    sizes: Arc<[usize]>,
     /// The member that has the chunks that this node lacks.
     source: Option<NodeId>,
 }
@@ -47,11 +47,13 @@ impl Store {
         let index = id.clone();
         let chunks = self.on_disk(move |disk| disk.index(&index)).await?;
         let sizes = match &source {
-            None => self.chunk_sizes(id.clone()).await,
-            Some(node) => self.call(node, ChunkSizes { chunk_sizes: id.clone() }).await,
+            None => self.chunk_sizes(id.clone()).await?,
+            Some(node) => self.call(node, ChunkSizes { chunk_sizes: id.clone() }).await?,
         };
-        let sizes = sizes.ok().filter(|sizes| sizes.len() == chunks.len()).map(Arc::from);
-        Ok(RangeReader { store: self, id, chunks: chunks.into(), sizes, source })
+        if sizes.len() != chunks.len() {
+            return Err(Error::Damaged(id));
+        }
+        Ok(RangeReader { store: self, id, chunks: chunks.into(), sizes: sizes.into(), source })
     }
 
     pub(crate) async fn chunk_sizes(&self, id: ContentId) -> Result<Vec<usize>> {
@@ -64,17 +66,12 @@ impl Store {
 
 impl RangeReader {
     /// Returns the bytes of these ranges as far as the content has them, or without ranges all of
-    /// it. Only the latter works if the source is an older member.
+    /// it.
     pub fn read(&self, ranges: Option<&[Range<u64>]>) -> BoxStream<'static, io::Result<Vec<u8>>> {
         let whole = |chunk| Piece { chunk, bytes: 0..usize::MAX };
-        let pieces: Vec<_> = match (ranges, &self.sizes) {
-            (None, _) => (0..self.chunks.len()).map(whole).collect(),
-            (Some(ranges), Some(sizes)) => {
-                ranges.iter().flat_map(|range| pieces(sizes, range)).collect()
-            }
-            (Some(_), None) => {
-                return stream::iter([Err(io::ErrorKind::Unsupported.into())]).boxed();
-            }
+        let pieces: Vec<_> = match ranges {
+            None => (0..self.chunks.len()).map(whole).collect(),
+            Some(ranges) => ranges.iter().flat_map(|range| pieces(&self.sizes, range)).collect(),
         };
         let fetcher = self.clone();
         let reader = self.clone();

@@ -9,7 +9,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use jaco_model::command::{Command, Envelope, InitCluster, ResourceChange};
 use jaco_model::entity::{Node, NodeStatus, ObjectKey};
 use jaco_model::spec::{FileMount, FileSource, ObjectKind};
-use jaco_model::{ContentId, Fault, NodeId, RequestId, WallMs};
+use jaco_model::{ContentId, Fault, NodeId, RequestId, WallMs, level};
 use jaco_peers::rpc::{Handlers, Method, Rpc};
 use jaco_peers::transport::{ByteStream, CallError, CallResult, Transport};
 use jaco_queries::is_data_key_exposed;
@@ -34,8 +34,6 @@ struct World {
     first_chunks: Mutex<BTreeMap<ContentId, ContentId>>,
     transferred: AtomicUsize,
     streamed: AtomicUsize,
-    /// The members reject streams, as those of 0.5 do.
-    is_old: AtomicBool,
     /// A member that accepts a stream answers nothing from then on.
     freezes: AtomicBool,
 }
@@ -103,9 +101,6 @@ impl Transport for Link {
         let Some((world, handlers)) = self.handlers(node) else {
             return CallError::Unreachable.into_stream();
         };
-        if world.is_old.load(Relaxed) {
-            return CallError::UnknownMethod.into_stream();
-        }
         if world.freezes.load(Relaxed) {
             world.stores.lock().unwrap().remove(node);
             return futures_util::stream::pending().boxed();
@@ -143,7 +138,6 @@ impl World {
             first_chunks: Mutex::default(),
             transferred: AtomicUsize::new(0),
             streamed: AtomicUsize::new(0),
-            is_old: AtomicBool::new(false),
             freezes: AtomicBool::new(false),
         });
         let init = InitCluster {
@@ -156,6 +150,9 @@ impl World {
             ipam: None,
         };
         world.apply(Command::InitCluster(Box::new(init))).unwrap();
+        world.change(|state| {
+            Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = level::NEWEST;
+        });
         names.iter().for_each(|name| world.join(name));
         world
     }
@@ -322,17 +319,14 @@ async fn the_keys_from_before_a_rekey_open_neither_old_nor_new_content() {
 }
 
 #[tokio::test]
-async fn chunks_come_by_stream_and_from_an_old_member_by_calls() {
-    for is_old in [false, true] {
-        let world = World::new(&["a", "b"]);
-        world.is_old.store(is_old, Relaxed);
-        let mut bytes = vec![0; 3 << 20];
-        blake3::Hasher::new().finalize_xof().fill(&mut bytes);
-        let id = world.upload("a", &bytes).await;
-        world.lose("a");
-        assert!(world.store("b").read(id, usize::MAX).await.unwrap() == bytes);
-        assert_eq!(world.streamed.load(Relaxed) < bytes.len(), is_old);
-    }
+async fn chunks_come_by_stream() {
+    let world = World::new(&["a", "b"]);
+    let mut bytes = vec![0; 3 << 20];
+    blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+    let id = world.upload("a", &bytes).await;
+    world.lose("a");
+    assert!(world.store("b").read(id, usize::MAX).await.unwrap() == bytes);
+    assert!(world.streamed.load(Relaxed) >= bytes.len());
 }
 
 #[tokio::test]
@@ -489,9 +483,14 @@ async fn an_unused_file_is_removed_unless_a_service_has_written_to_it() {
         target: "/c".into(),
         read_only: false,
     };
+    // Only the cleanups of this test may run from here on.
+    store.remove_unused_mounts().await.unwrap();
+    world.tasks.lock().unwrap().values().for_each(JoinHandle::abort);
     store.unpack(&"reader".into(), &file, Default::default()).await.unwrap();
-    std::fs::write(store.unpack(&"writer".into(), &file, Default::default()).await.unwrap(), "new")
-        .unwrap();
+    let written = store.unpack(&"writer".into(), &file, Default::default()).await.unwrap();
+    // A file from an early release has no origin, so its write cannot be reported.
+    std::fs::remove_file(crate::writes::origin_path(&written)).unwrap();
+    std::fs::write(written, "new").unwrap();
     store.remove_unused_mounts().await.unwrap();
     let texts = |name| {
         entries(&root.join(name))
@@ -541,9 +540,6 @@ async fn a_tree_that_is_being_unpacked_delays_nobody_and_is_no_garbage() {
 #[tokio::test]
 async fn a_written_file_is_reported_and_kept_until_it_is_given_up() {
     let world = World::new(&["a"]);
-    world.change(|state| {
-        Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::NEWEST;
-    });
     let store = world.store("a");
     let root = world.root.path();
     std::fs::write(root.join("users"), "old").unwrap();
@@ -729,9 +725,6 @@ async fn keys_are_not_reset_while_a_seal_key_is_unreadable() {
 /// Returns a node with a written file of `shop` and one of `shop-two`, and the path of the first.
 async fn with_written_files() -> (Arc<World>, FileMount, PathBuf) {
     let world = World::new(&["a"]);
-    world.change(|state| {
-        Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::NEWEST;
-    });
     let store = world.store("a");
     std::fs::write(world.root.path().join("users"), "old").unwrap();
     let content = world.upload("a", &packed(world.root.path(), "users")).await;

@@ -142,7 +142,7 @@ impl Store {
 
     async fn fetch_from(&self, node: &NodeId, id: &ContentId, time: Duration) -> Result<bool> {
         // The index comes first: it keeps the chunks of an interrupted transfer from being garbage.
-        let index = self.read_pieces(node, Area::Indexes, id).await?;
+        let index = self.read_index(node, id).await?;
         let id = id.clone();
         let store_index = move |disk: &Disk| {
             disk.write_sealed(Area::Indexes, &id, &index)?;
@@ -181,14 +181,7 @@ impl Store {
                 item = timeout(CHUNK_TIMEOUT, items.next()) => item.map_err(timed_out)?,
                 error = self.await_failure(node, &id) => return Err(error),
             };
-            let sealed = match item {
-                Some(Ok(Raw(sealed))) => sealed,
-                Some(Err(fault)) if fault.code != ErrorCode::VersionSkew => {
-                    return Err(Error::Cluster(fault));
-                }
-                // A peer older than 0.6 has rejected the stream.
-                Some(Err(_)) | None => self.read_pieces(node, Area::Chunks, &id).await?,
-            };
+            let Raw(sealed) = item.ok_or_else(ended_early)?.map_err(Error::Cluster)?;
             let disk = disk.clone();
             writes.push_back(spawn_blocking(move || disk.write_sealed(Area::Chunks, &id, &sealed)));
             self.await_writes(node, &mut writes, WRITES_AT_ONCE - 1).await?;
@@ -226,10 +219,11 @@ impl Store {
         }
     }
 
-    async fn read_pieces(&self, node: &NodeId, area: Area, id: &ContentId) -> Result<Vec<u8>> {
+    async fn read_index(&self, node: &NodeId, id: &ContentId) -> Result<Vec<u8>> {
         let mut sealed = Vec::new();
         loop {
-            let read = ReadPiece::Read { area, id: id.clone(), offset: sealed.len() };
+            let read =
+                ReadPiece::Read { area: Area::Indexes, id: id.clone(), offset: sealed.len() };
             let Raw(piece) = self.call(node, read).await?;
             sealed.extend_from_slice(&piece);
             if piece.len() < PIECE {
@@ -287,6 +281,10 @@ impl Store {
     pub(crate) async fn call<C: Call>(&self, node: &NodeId, request: C) -> Result<C::Reply> {
         self.cluster.rpc().call(node, request).await.map_err(Error::Cluster)
     }
+}
+
+fn ended_early() -> Error {
+    Error::Cluster(Fault::new(ErrorCode::NodeUnreachable, "the stream of chunks has ended early"))
 }
 
 fn timed_out(_: tokio::time::error::Elapsed) -> Error {

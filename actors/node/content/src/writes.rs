@@ -13,7 +13,7 @@ use crate::store::Store;
 use jaco_model::command::{Command, VolumeReport};
 use jaco_model::entity::Volume;
 use jaco_model::spec::{FileMount, ServiceSpec};
-use jaco_model::{DeploymentName, NodeId, level};
+use jaco_model::{DeploymentName, NodeId};
 use jaco_state::State;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -54,8 +54,7 @@ impl Store {
             deployment.is_none_or(|name| instance.deployment == *name)
                 && state.spec_of(instance).is_some_and(|service| writable(service).next().is_some())
         });
-        let is_up =
-            |node: &&NodeId| state.feature_level() >= level::WRITTEN_FILES && state.is_alive(node);
+        let is_up = |node: &&NodeId| state.is_alive(node);
         let nodes: BTreeSet<&NodeId> =
             instances.map(|instance| &instance.node).filter(is_up).collect();
         let check = |node: &&NodeId| self.cluster.rpc().call(node, ReportWrites);
@@ -69,7 +68,7 @@ impl Store {
     pub async fn report_writes(&self) -> Result<()> {
         let state = self.state();
         let Some(node) = self.cluster.me() else { return Ok(()) };
-        if state.feature_level() < level::WRITTEN_FILES || state.keyring().is_none() {
+        if state.keyring().is_none() {
             return Ok(());
         }
         let Survey { reports, failure } = {

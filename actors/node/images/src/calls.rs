@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_calls_of_0_5_keep_their_bytes() {
+    fn the_calls_keep_their_bytes() {
         check::<Find>(r#"{"find":"web@sha256:ab"}"#);
         check::<Export>(
             r#"{"export":{"id":"a","repo_digests":[],"arch":"arm64","size":1,"tagged_at":null}}"#,

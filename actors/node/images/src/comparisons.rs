@@ -79,7 +79,7 @@ impl Images {
                 Ok(is_equal)
             }
             Err(fault) if is_registry_outage(&fault) => Err(fault),
-            // A node that is down or older, or a digest that is gone, must not hold up updates.
+            // A node that is down, or a digest that is gone, must not hold up updates.
             Err(fault) => {
                 tracing::warn!(
                     image = comparison.reference,

@@ -1,8 +1,8 @@
 //! The decisions about copies of images, as pure functions of the replicated state.
 
+use jaco_model::NodeId;
 use jaco_model::entity::{ImagePin, Node, NodeStatus, RevisionRecord};
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{NodeId, level};
 use jaco_runtime::WantedImage;
 use jaco_state::State;
 
@@ -10,11 +10,8 @@ use jaco_state::State;
 /// the apply waits.
 const READERS_MAX: usize = 3;
 
-/// Returns the other members that are up and understand the calls about images.
+/// Returns the other members that are up.
 pub(crate) fn peers(state: &State, me: Option<&NodeId>) -> Vec<NodeId> {
-    if state.feature_level() < level::COMPOSE {
-        return Vec::new();
-    }
     let up =
         state.nodes.values().filter(|node| node.status != NodeStatus::Down && Some(&node.id) != me);
     up.map(|node| node.id.clone()).collect()
@@ -85,20 +82,20 @@ pub(crate) fn next_readers(
 mod tests {
     use super::*;
     use jaco_fixtures as fixtures;
-    use jaco_model::WallMs;
     use jaco_model::command::Command;
     use jaco_model::spec::PullPolicy;
     use jaco_model::view::EngineImage;
+    use jaco_model::{WallMs, level};
     use std::sync::Arc;
 
     /// Returns a cluster in which `web` was applied for all nodes. `c` is down and joined later.
-    fn cluster(level: u32) -> State {
+    fn cluster() -> State {
         let mut state = State::default();
         let mut first = fixtures::node("a", "a", 1);
         first.facts.version = level::first_version(level::NEWEST);
         first.facts.platform.arch = "amd64".to_owned();
         let spec = fixtures::deployment("shop", &[fixtures::service("web", &[])]);
-        let raise = Command::raise_level(level);
+        let raise = Command::raise_level(level::NEWEST);
         for (command, index) in
             [fixtures::init("c1", first, None), raise, fixtures::apply(spec)].into_iter().zip(1..)
         {
@@ -116,14 +113,13 @@ mod tests {
     }
 
     #[test]
-    fn only_other_members_that_are_up_and_understand_it_are_asked() {
-        assert_eq!(peers(&cluster(level::COMPOSE), Some(&"a".into())), [NodeId::new("b")]);
-        assert!(peers(&cluster(level::COMPOSE - 1), Some(&"a".into())).is_empty());
+    fn only_other_members_that_are_up_are_asked() {
+        assert_eq!(peers(&cluster(), Some(&"a".into())), [NodeId::new("b")]);
     }
 
     #[test]
     fn a_few_peers_that_run_the_previous_build_read_the_next_one() {
-        let mut state = cluster(level::NEWEST);
+        let mut state = cluster();
         for (name, raft_id) in ["d", "e", "f", "g"].into_iter().zip(4..) {
             state.nodes.insert(name.into(), Arc::new(fixtures::node(name, name, raft_id)));
         }
@@ -152,7 +148,7 @@ mod tests {
 
     #[test]
     fn an_archive_of_a_registry_image_must_have_the_wanted_architecture() {
-        let state = cluster(level::NEWEST);
+        let state = cluster();
         for (local, platform, offered, expected) in [
             (false, None, "amd64", true),
             (false, None, "arm64", false),
@@ -169,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_node_is_asked_unless_an_earlier_apply_of_the_image_has_checked_it() {
-        let state = cluster(level::NEWEST);
+        let state = cluster();
         let record = state.current(&"shop".into()).unwrap();
         let applied = record.images.values().next().unwrap();
         let new = ImagePin::registry("web", "2");
