@@ -223,8 +223,7 @@ pub(crate) enum Described {
     /// It was scheduled or requested.
     #[serde(rename = "jaco")]
     Scheduled(Contents),
-    /// Version 0.8 takes it for the snapshot of another program. Its `keep` would otherwise count it,
-    /// and forget the backups with dumps in its favour.
+    /// It was taken for `backup.every`.
     #[serde(rename = "jaco_frequent")]
     Frequent(Contents),
 }

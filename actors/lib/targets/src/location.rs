@@ -60,13 +60,6 @@ pub struct SftpLocation {
     pub(crate) path: String,
 }
 
-impl Location {
-    /// Returns true if the URL has the parameter `style`.
-    pub fn has_address_style(&self) -> bool {
-        matches!(self, Location::S3(S3Location { style: Some(_), .. }))
-    }
-}
-
 impl FromStr for Location {
     type Err = Fault;
 

@@ -60,7 +60,7 @@ pub use image::{
 };
 pub use jaco_runtime_core::kept_logs::{Gap, GapCause, KeptLog, KeptRun, Span};
 pub use jaco_runtime_core::{
-    EngineFault, HoldKind, PullFault, PullReason, Writer, guarded_options, recorded_volumes,
+    EngineFault, HoldKind, PullFault, PullReason, Writer, prune_guard, recorded_volumes,
     volume_location,
 };
 pub use jobs::background_exec::{BackgroundExec, ExecEnd, ExecResult, Recorder};

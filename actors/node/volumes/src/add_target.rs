@@ -7,11 +7,11 @@ use crate::volumes::Volumes;
 use futures_util::future::try_join_all;
 use jaco_model::entity::BackupTarget;
 use jaco_model::spec::SecretText;
-use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::rpc::{Call, Method};
 use jaco_state::host_of;
 use jaco_targets::{
-    Location, Login, Owner, Patience, Secrets, Store, check_owner, claim, is_append_only, probe,
+    Login, Owner, Patience, Secrets, Store, check_owner, claim, is_append_only, probe,
     set_append_only,
 };
 use jaco_views::AddTargetRequest;
@@ -83,7 +83,6 @@ impl Volumes {
     ) -> Result<(BackupTarget, bool), Fault> {
         let state = self.state();
         let us = owner(&state)?;
-        check_level(&request.url, state.feature_level())?;
         let old = state.backup_targets.get(&request.name).map(AsRef::as_ref);
         let chosen = self.choose_secrets(&request, new_password, old).await?;
         let ChosenSecrets { secrets, is_password_new } = &chosen;
@@ -178,18 +177,6 @@ impl Volumes {
 /// `kept`, so it must also go into an owner object that is written anew.
 fn lacks_only_the_mark(given: &SecretText, kept: &SecretText) -> bool {
     jaco_text::marked(given.reveal()) == kept.reveal()
-}
-
-/// Fails for a URL that a member of an earlier version could not read.
-fn check_level(url: &str, level: u32) -> Result<(), Fault> {
-    let needed = level::ADDRESS_STYLES;
-    if level >= needed || !url.parse::<Location>()?.has_address_style() {
-        return Ok(());
-    }
-    let message = format!("`style` needs feature level {needed}, and the cluster has {level}");
-    let version = level::first_version(needed);
-    let hint = format!("when all members run {version}: jaco cluster feature raise");
-    Err(Fault::new(ErrorCode::VersionSkew, message).with("hint", hint))
 }
 
 /// Checks the password of an existing target, and writes nothing.
@@ -289,14 +276,6 @@ mod tests {
         assert!(!is_same("sftp://me@nas/a", "sftp://me@other/a"));
         assert!(!is_same("s3://b/a?endpoint=https://one", "s3://b/a?endpoint=https://other"));
         assert!(is_same("s3://b/a", "s3://b/a?style=path"));
-    }
-
-    #[test]
-    fn an_address_style_needs_its_level() {
-        let check = |url, level| check_level(url, level).map_err(|fault| fault.code);
-        assert_eq!(check("s3://b", 6), Ok(()));
-        assert_eq!(check("s3://b?style=path", 6), Err(ErrorCode::VersionSkew));
-        assert_eq!(check("s3://b?style=path", 7), Ok(()));
     }
 
     #[tokio::test]

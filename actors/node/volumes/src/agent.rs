@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jaco_agents::engine_fault;
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentContainer, AgentEnd, AgentPlan, AgentWeight, PostgresProcess};
 use jaco_targets::Store;
 use jaco_wire::agent::{Answer, Outcome, Reply, Request, StoreRequest, Task, VERB};
@@ -98,7 +98,7 @@ impl IdleAgent {
             arguments: vec![VERB.to_owned(), SOCKET.to_owned()],
             mounts: all_mounts.into_list(),
             may_write: may_write(task),
-            has_trusted_attributes: needs_trusted_attributes(volumes, task),
+            has_trusted_attributes: needs_trusted_attributes(task),
             scratch: None,
             beside,
             confirms_commits: matches!(task, Task::WalReceiver(_) | Task::StoreWal(_)),
@@ -288,22 +288,21 @@ fn may_write(task: &Task) -> bool {
     )
 }
 
-fn needs_trusted_attributes(volumes: &Volumes, task: &Task) -> bool {
-    match task {
-        Task::BackUp(_) | Task::BackUpFrequently(..) => {
-            volumes.state().feature_level() >= level::TRUSTED_ATTRIBUTES
-        }
-        Task::Restore(_)
-        | Task::Overwrite(_)
-        | Task::Extract(_)
-        | Task::Send(_)
-        | Task::Receive(_)
-        | Task::Feed(_)
-        | Task::Maintain(_)
-        | Task::Clone(_)
-        | Task::Settle(_) => true,
-        _ => false,
-    }
+fn needs_trusted_attributes(task: &Task) -> bool {
+    matches!(
+        task,
+        Task::BackUp(_)
+            | Task::BackUpFrequently(..)
+            | Task::Restore(_)
+            | Task::Overwrite(_)
+            | Task::Extract(_)
+            | Task::Send(_)
+            | Task::Receive(_)
+            | Task::Feed(_)
+            | Task::Maintain(_)
+            | Task::Clone(_)
+            | Task::Settle(_)
+    )
 }
 
 /// Waits for the first connection, and for the request for a task on it.

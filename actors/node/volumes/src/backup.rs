@@ -22,7 +22,7 @@ use jaco_model::entity::{
     Backup, Contents, Coverage, DataOperation, DataPhase, ForgottenBackup, GroupKey, GroupRecord,
 };
 use jaco_model::spec::{BackupSpec, Capture, IdShift, Retention};
-use jaco_model::{ErrorCode, Fault, Millis, NodeId, ServiceName, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId, ServiceName, WallMs};
 use jaco_queries::{accepted_backup, lacks_backup_container};
 use jaco_state::{DataGroup, State};
 use jaco_targets::{Patience, Store};
@@ -105,9 +105,6 @@ pub(crate) async fn run(
     maintenance.shrank_from =
         size_in_doubt(maintenance.shrank_from, is_accepted, record.as_deref(), backup.size);
     maintenance.forgotten = results.forgotten.into_inner();
-    if state.feature_level() < level::BACKUP_FINDINGS {
-        maintenance.forgotten.clear();
-    }
     Ok(DataReport::BackedUp { operation: operation.id, backup, maintenance })
 }
 

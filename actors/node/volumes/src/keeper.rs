@@ -1,8 +1,6 @@
 //! Keeps this node's keeper in step with the state and the engine.
 
 use crate::volumes::Volumes;
-use jaco_agents::create_private;
-use jaco_model::level;
 use jaco_runtime::{EngineFault, recorded_volumes};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,12 +37,11 @@ impl Volumes {
         }
     }
 
-    /// Returns `None` for a node that is no member, or that may go back to a version which would
-    /// leave the keeper in place.
+    /// Returns `None` for a node that is no member.
     fn records(&self) -> Option<Records> {
         let state = self.state();
         let me = self.cluster.me()?;
-        if !state.nodes.contains_key(&me) || state.feature_level() < level::VOLUME_BACKUPS {
+        if !state.nodes.contains_key(&me) {
             return None;
         }
         let cluster_id = state.cluster.as_ref()?.cluster_id.to_string();
@@ -54,15 +51,7 @@ impl Volumes {
     async fn update_keeper(&self, records: &Records) -> Result<(), EngineFault> {
         // The runtime reports an engine that does not answer.
         let Ok(engine) = self.engine().await else { return Ok(()) };
-        // Version 0.6.0 removes the agents of other daemons only if this directory exists.
-        let prepare = || {
-            create_private(&self.directory).map_err(|error| EngineFault {
-                op: "create directory",
-                reason: format!("{}: {error}", self.directory.display()),
-                retry: true,
-            })
-        };
-        engine.keep_volumes(&records.cluster_id, &records.volumes, prepare).await
+        engine.keep_volumes(&records.cluster_id, &records.volumes).await
     }
 
     async fn until_other_records(&self, records: Option<Records>) {

@@ -3,7 +3,7 @@
 use crate::volumes::Volumes;
 use jaco_model::command::{Command, DataReport, MoveReport, StandbyReport};
 use jaco_model::entity::{DataOperation, DataPhase, Role, StandbyPhase, VolumeCopy};
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use jaco_targets::Patience;
 use jaco_volumes_core::standby_at;
@@ -26,9 +26,6 @@ impl Volumes {
             return;
         }
         tracing::warn!(target, repository, %fault, "a repository of backups is damaged");
-        if self.state().feature_level() < level::BACKUP_FINDINGS {
-            return;
-        }
         let report = DataReport::Damaged {
             target: target.to_owned(),
             repository: repository.to_owned(),
@@ -44,12 +41,9 @@ impl Volumes {
         let mut cause = operation.target_wait.clone();
         loop {
             cause = patience.next_cause(cause.as_ref()).await;
-            if self.state().feature_level() >= level::TARGET_WAITS {
-                let report =
-                    DataReport::TargetWait { operation: operation.id, cause: cause.clone() };
-                // The last report of the operation meets the same error.
-                let _ = self.report(report).await;
-            }
+            let report = DataReport::TargetWait { operation: operation.id, cause: cause.clone() };
+            // The last report of the operation meets the same error.
+            let _ = self.report(report).await;
             sleep(WAIT_REPORT_INTERVAL).await;
         }
     }

@@ -10,10 +10,10 @@
 use crate::volumes::Volumes;
 use jaco_agents::engine_fault;
 use jaco_kit::Stopwatch;
+use jaco_model::Fault;
 use jaco_model::command::DataReport;
 use jaco_model::data::{DataSource, PathType};
 use jaco_model::entity::{GroupKey, Instance, Volatility, WritableMount};
-use jaco_model::{Fault, level};
 use jaco_runtime::{Engine, path_type, replaced_mounts};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,8 +93,7 @@ fn has_protected_data(volumes: &Volumes, state: &State) -> bool {
             && (state.standby_spec_of(deployment, service).is_some()
                 || state.backup_spec_of(deployment, service).is_some())
     };
-    state.feature_level() >= level::INVENTORY
-        && state.instances_on(&me).any(|own| is_protected(own))
+    state.instances_on(&me).any(|own| is_protected(own))
 }
 
 fn protected_instances(volumes: &Volumes, state: &State) -> Vec<(GroupKey, Instance)> {

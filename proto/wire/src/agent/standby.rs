@@ -30,10 +30,6 @@ pub struct FeedTask {
     /// As in [`jaco_model::spec::StandbySpec::exclude`].
     #[serde(default)]
     pub exclude: Vec<String>,
-    /// True if the files outside the directories of the shipped WAL get recovery points of their own. The
-    /// standby's agent must have feature level 8.
-    #[serde(default)]
-    pub has_file_points: bool,
     /// As in [`super::WalCutoff::cut_within`].
     #[serde(rename = "cut_log_within", default)]
     pub cut_wal_within: Option<Millis>,

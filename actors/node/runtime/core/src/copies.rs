@@ -86,7 +86,7 @@ pub fn copy_plan(state: &State, copy: &VolumeCopy) -> Option<VolumePlan> {
         owner,
     ]);
     let name = copy.location();
-    let driver_opts = guarded_options(state, &driver, driver_opts);
+    let driver_opts = guarded_options(&driver, driver_opts);
     Some(VolumePlan { name, external: false, holds_data: false, driver, driver_opts, labels })
 }
 

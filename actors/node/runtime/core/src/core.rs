@@ -25,7 +25,7 @@ use crate::tasks::{Progress, Tasks};
 use crate::{ContainerFacts, Effect, EngineFault, Host, Input, Observation, Processes, Settings};
 use jaco_kit_core::{Core, Mono, Now, OpId, Restart};
 use jaco_model::entity::NodeStatus;
-use jaco_model::{InstanceId, NodeId, level};
+use jaco_model::{InstanceId, NodeId};
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -182,9 +182,7 @@ impl RuntimeCore {
     fn engine_down(&mut self, now: Now, lacks_descriptors: bool) {
         self.forget_engine_state();
         self.node.engine_down(now.mono);
-        let is_exhausted = lacks_descriptors
-            && self.state.as_ref().is_some_and(|state| state.feature_level() >= level::OPEN_FILES);
-        self.node.set_condition(Condition::OpenFilesExhausted, is_exhausted);
+        self.node.set_condition(Condition::OpenFilesExhausted, lacks_descriptors);
     }
 
     /// Discards the pending engine operations and everything observed of the engine.

@@ -309,8 +309,6 @@ pub struct ContainerPlan {
     pub device_volumes: Vec<VolumePlan>,
     /// The volumes that may start empty and that a prune must spare. Missing ones are created first.
     pub guarded_volumes: Vec<VolumePlan>,
-    /// The driver options of the anonymous volumes that outlive the container.
-    pub anonymous_options: BTreeMap<String, String>,
     /// Anonymous volumes, those of the image too, are named after the replica and outlive the
     /// container.
     pub keeps_anonymous_volumes: bool,

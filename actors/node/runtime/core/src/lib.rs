@@ -63,6 +63,6 @@ pub use job::exit_code_of_failed_start;
 pub use labels::Label;
 pub use log_settings::LogSettings;
 pub use node_status::{Condition, disk_headroom};
-pub use prune::{guarded_options, is_prune_guard, recorded_volumes};
+pub use prune::{is_prune_guard, prune_guard, recorded_volumes};
 pub use resolv_conf::inherit_search;
 pub use settings::{Host, Settings};

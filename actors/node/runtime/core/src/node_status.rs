@@ -5,7 +5,6 @@ use crate::{Effect, EngineFacts, Host, Settings};
 use jaco_kit_core::{Backoff, Mono, OpId};
 use jaco_model::command::Command;
 use jaco_model::entity::{MeshFacts, Node, NodeFacts, NodeStatus};
-use jaco_model::level;
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -233,9 +232,7 @@ impl NodeMonitor {
         let Some((status, mut facts)) = self.current_status(now, node, host, settings) else {
             return;
         };
-        if let Some(location) = &self.location
-            && state.feature_level() >= level::COMPOSE
-        {
+        if let Some(location) = &self.location {
             (facts.endpoints, facts.other_addresses) = location.clone();
         }
         self.is_mesh_new = false;

@@ -10,8 +10,7 @@ use jaco_model::spec::{
     ContainerSpec, DeploymentSpec, Mount, MountKind, NetworkAttachment, NetworkMode, PortMode,
     PortSpec, ServiceSpec, VolumeSpec,
 };
-use jaco_model::{ClusterId, DeploymentName, NodeId};
-use jaco_model::{level, name};
+use jaco_model::{ClusterId, DeploymentName, NodeId, name};
 use jaco_queries::{expects_data, task_of, uses_host_log_driver};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,10 +48,7 @@ pub(crate) fn container(
     let endpoints = endpoints(instance, &record.spec, spec, &addresses);
     let named = volumes(cluster, state, instance, &record.spec, service);
     let is_replaceable = |volume: &&VolumePlan| {
-        state.feature_level() >= level::DEVICE_CHANGES
-            && !volume.external
-            && volume.driver == "local"
-            && volume.driver_opts.contains_key("device")
+        !volume.external && volume.driver == "local" && volume.driver_opts.contains_key("device")
     };
     let mut mounts = planned_mounts(
         state,
@@ -72,9 +68,7 @@ pub(crate) fn container(
         instance: instance.id.clone(),
         image: instance.image.exact_name(),
         spec: crate::template::fill(state, instance, &record.spec, service),
-        keeps_anonymous_volumes: state.feature_level() >= level::COMPOSE
-            && instance.run.is_none()
-            && !service.has_explicit_start_first(),
+        keeps_anonymous_volumes: instance.run.is_none() && !service.has_explicit_start_first(),
         is_attached: instance.run.as_ref().is_some_and(|run| run.attached),
         uses_host_log_driver: uses_host_log_driver(state, service),
         service: instance.service.clone(),
@@ -82,7 +76,6 @@ pub(crate) fn container(
         mounts,
         device_volumes,
         guarded_volumes,
-        anonymous_options: guarded_options(state, "local", BTreeMap::new()),
         required_volumes: required.chain(restored.into_values()).collect(),
         required_directories: crate::directories::required(state, instance),
         endpoints,
@@ -147,7 +140,7 @@ pub(crate) fn volumes(
         let copy = state.primary_copy(&name, &instance.node);
         let holds_data = copy.is_some() || expects_data(state, instance, &wanted);
         let name = copy.map_or(name, VolumeCopy::location);
-        let driver_opts = guarded_options(state, &driver, driver_opts);
+        let driver_opts = guarded_options(&driver, driver_opts);
         VolumePlan { name, external, holds_data, driver, driver_opts, labels }
     };
     service.mounted_volumes().collect::<BTreeSet<_>>().into_iter().map(plan).collect()

@@ -5,24 +5,25 @@
 //! an idle container mounts those: the keeper.
 
 use crate::copies::volume_location;
-use jaco_model::{NodeId, level};
+use jaco_model::NodeId;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The option that sets no quota. The engine accepts it on every file system.
 const NO_QUOTA: (&str, &str) = ("size", "0");
 
+/// Returns the options that keep a prune away from a new `local` volume.
+pub fn prune_guard() -> BTreeMap<String, String> {
+    let (key, value) = NO_QUOTA;
+    BTreeMap::from([(key.to_owned(), value.to_owned())])
+}
+
 /// Returns the options of a new volume for which the manifest gives `driver` and `options`.
-pub fn guarded_options(
-    state: &State,
+pub(crate) fn guarded_options(
     driver: &str,
-    mut options: BTreeMap<String, String>,
+    options: BTreeMap<String, String>,
 ) -> BTreeMap<String, String> {
-    if state.feature_level() >= level::PRUNE_GUARD && driver == "local" && options.is_empty() {
-        let (key, value) = NO_QUOTA;
-        options.insert(key.to_owned(), value.to_owned());
-    }
-    options
+    if driver == "local" && options.is_empty() { prune_guard() } else { options }
 }
 
 /// Returns true if a volume's only option is the one that keeps a prune away.

@@ -8,7 +8,7 @@ use crate::tasks::Tasks;
 use jaco_kit_core::{Backoff, Mono, Now, OpId};
 use jaco_model::command::{Command, InstanceReport, VolumeReport};
 use jaco_model::entity::InstanceState;
-use jaco_model::{InstanceId, NodeId, WallMs, level};
+use jaco_model::{InstanceId, NodeId, WallMs};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -184,12 +184,8 @@ impl Entry {
         let assignment = task.assignment();
         let local = task.status();
         let mut stored = Status::of(assignment.instance());
-        if state.feature_level() < level::REPORTED_VOLUMES {
-            // The state would drop this fact, and the report would be repeated for ever.
-            stored.has_anonymous_volumes = local.has_anonymous_volumes;
-        }
-        if state.feature_level() < level::INVENTORY || local.mounts.is_empty() {
-            // The same holds for the inventory, and a report without one leaves the stored one.
+        if local.mounts.is_empty() {
+            // A report without an inventory leaves the stored one, and would be repeated for ever.
             stored.mounts.clone_from(&local.mounts);
         }
         match self.current {

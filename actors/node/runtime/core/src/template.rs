@@ -1,7 +1,6 @@
 //! Expands the templates of an instance's container.
 
 use jaco_model::entity::Instance;
-use jaco_model::level;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_queries::task_of;
 use jaco_state::State;
@@ -19,8 +18,7 @@ pub(crate) fn fill(
         Arc::make_mut(&mut spec).services.insert(instance.service.clone(), service.clone());
     }
     let mut texts = service.container.environment.values().chain(&service.container.hostname);
-    if state.feature_level() >= level::COMPOSE
-        && (service.container.expands_mounts || texts.any(|text| text.contains("{{")))
+    if (service.container.expands_mounts || texts.any(|text| text.contains("{{")))
         && let Some(own) = Arc::make_mut(&mut spec).services.get_mut(&service.name)
     {
         let task = task_of(state, instance, service);

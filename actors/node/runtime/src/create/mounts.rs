@@ -7,7 +7,7 @@ use bollard::models::{
     MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
 };
 use jaco_model::spec::{ContainerSpec, Mount, MountKind};
-use jaco_runtime_core::{ContainerPlan, Label, PlannedMount};
+use jaco_runtime_core::{ContainerPlan, Label, PlannedMount, prune_guard};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Mounts, split over the three `HostConfig` fields that can express them.
@@ -128,12 +128,10 @@ pub(super) fn name_anonymous(
         let digest = blake3::hash(mount.target.as_deref().unwrap_or_default().as_bytes()).to_hex();
         let options = mount.volume_options.get_or_insert_default();
         options.labels = Some(labels.clone());
-        if !plan.anonymous_options.is_empty() {
-            options.driver_config = Some(MountVolumeOptionsDriverConfig {
-                name: Some("local".to_owned()),
-                options: Some(super::hash_map(&plan.anonymous_options)),
-            });
-        }
+        options.driver_config = Some(MountVolumeOptionsDriverConfig {
+            name: Some("local".to_owned()),
+            options: Some(super::hash_map(&prune_guard())),
+        });
         mount.source.insert(format!("jaco_{}_{}", plan.instance.replica, &digest[..12])).clone()
     };
     anonymous.map(name).chain(restored).collect()

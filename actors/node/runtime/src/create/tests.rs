@@ -190,7 +190,6 @@ fn plan(container: ContainerSpec) -> ContainerPlan {
         device_volumes: Vec::new(),
         keeps_anonymous_volumes: false,
         guarded_volumes: Vec::new(),
-        anonymous_options: BTreeMap::new(),
         is_attached: false,
         uses_host_log_driver: false,
         instance: "shop-web-0.g3".parse().unwrap(),

@@ -51,7 +51,7 @@ pub async fn check_archive(archive: &ArchiveReader) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads the headers of an archive. Returns `None` if it is incomplete or cannot be read in ranges.
+/// Reads the headers of an archive. Returns `None` if it is incomplete or cannot be read.
 pub(super) async fn read_contents(archive: &ArchiveReader) -> Option<Contents> {
     let mut scan = Scan::default();
     for _ in 0..WINDOWS_MAX {

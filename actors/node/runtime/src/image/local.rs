@@ -31,7 +31,7 @@ const LOAD_TIMEOUT: Duration = Duration::from_hours(6);
 /// The bytes of `docker save`.
 pub type Archive = BoxStream<'static, io::Result<Vec<u8>>>;
 
-/// Reads some ranges of a stored archive, which need not be possible, or with `None` all of it.
+/// Reads some ranges of a stored archive, or with `None` all of it.
 pub type ArchiveReader = Arc<dyn Fn(Option<&[Range<u64>]>) -> Archive + Send + Sync>;
 
 impl Engine {

@@ -3,8 +3,7 @@
 //! The mounts of a container cannot change, so a keeper is replaced. The old one goes only once the
 //! new one runs, and so a full disk delays a change but ends no protection.
 //!
-//! It has the label of an agent. No check counts it as a writer, and a daemon of version 0.6.0
-//! removes it at its start.
+//! It has the label of an agent. No check counts it as a writer.
 
 use super::request::{self, AgentMount, AgentPlan, AgentSource};
 use super::{AGENT_LABEL, image, is_agent};
@@ -43,13 +42,10 @@ struct Keeper {
 impl Engine {
     /// Has a keeper mount each volume that a prune could take, and that is `recorded` or has this
     /// cluster's label. Without such a volume there is no keeper.
-    ///
-    /// `prepare` is called before a keeper is created.
     pub async fn keep_volumes(
         &self,
         cluster_id: &str,
         recorded: &BTreeSet<String>,
-        prepare: impl FnOnce() -> Result<(), EngineFault>,
     ) -> Result<(), EngineFault> {
         let _one_at_a_time = REPLACEMENT.lock().await;
         let keepers = self.keepers().await?;
@@ -65,9 +61,6 @@ impl Engine {
             if path_content(Some(self), &volume.mountpoint).await != Some(PathContent::Missing) {
                 volumes.insert(volume.name);
             }
-        }
-        if !volumes.is_empty() {
-            prepare()?;
         }
         self.replace_keepers(&keepers, &volumes).await
     }

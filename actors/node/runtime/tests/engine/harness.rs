@@ -221,7 +221,6 @@ pub(crate) fn plan(instance: &str, container: ContainerSpec) -> ContainerPlan {
         device_volumes: Vec::new(),
         keeps_anonymous_volumes: false,
         guarded_volumes: Vec::new(),
-        anonymous_options: BTreeMap::new(),
         instance,
         image: IMAGE.to_owned(),
         spec: Arc::new(spec),

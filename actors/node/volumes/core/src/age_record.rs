@@ -14,9 +14,9 @@ use crate::freshness::{AgeNote, Freshness};
 use crate::standby::primary_lost_since;
 use crate::tracker::Tracker;
 use jaco_kit_core::Mono;
+use jaco_model::WallMs;
 use jaco_model::command::StandbyReport;
 use jaco_model::entity::{Lineage, Standby, StandbySync};
-use jaco_model::{WallMs, level};
 use jaco_state::State;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -46,7 +46,7 @@ pub struct AgeRecord {
 pub struct AgeDuties<'a> {
     pub standby: &'a Standby,
     pub lost_since: Option<WallMs>,
-    /// The `max_age` of a standby with `auto` or `sync`, in a cluster that accepts the reports.
+    /// The `max_age` of a standby with `auto` or `sync`.
     pub auto_max_age: Option<Duration>,
     pub lineage: Lineage,
     /// The index of the state, if the primary holds its lease.
@@ -59,9 +59,7 @@ impl<'a> AgeDuties<'a> {
     pub fn of(state: &State, standby: &'a Standby, boot_id: &'a str, now: Mono) -> AgeDuties<'a> {
         let group = state.group(&standby.group);
         let auto_max_age = match group.as_ref().and_then(|group| group.standby.as_ref()) {
-            Some(spec) if spec.fails_over() && state.feature_level() >= level::STANDBY_AGES => {
-                Some(spec.max_age.std())
-            }
+            Some(spec) if spec.fails_over() => Some(spec.max_age.std()),
             Some(_) | None => None,
         };
         let index = state.applied_index;

@@ -4,7 +4,7 @@ use crate::standby_at;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{GroupKey, Part};
 use jaco_model::spec::{Capture, MountKind, StandbySpec};
-use jaco_model::{Millis, ServiceName, level};
+use jaco_model::{Millis, ServiceName};
 use jaco_state::State;
 
 /// A stream lasts while these are equal. Each new stream interrupts the WAL and costs a pause, so
@@ -23,8 +23,6 @@ pub struct FeedTerms {
     wal: bool,
     is_sync: bool,
     pub exclude: Vec<String>,
-    /// True if each node takes recovery points of only the files outside PostgreSQL's data directory.
-    pub has_file_points: bool,
     /// As in [`cut_wal_within`].
     pub cut_wal_within: Option<Millis>,
 }
@@ -46,7 +44,6 @@ impl FeedTerms {
         Some(FeedTerms {
             unshifted: group.services.iter().filter(is_unshifted).cloned().collect(),
             mounts: group.parts.iter().map(|(part, _)| mount_of(part)).collect(),
-            has_file_points: state.feature_level() >= level::PROJECT_DATA,
             cut_wal_within: cut_wal_within(&group.key, &spec),
             key: group.key,
             services: group.services,

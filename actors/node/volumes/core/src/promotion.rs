@@ -23,7 +23,6 @@
 //! the old primary; [`jaco_state::NoLease`] lists the cases. So it does if the old node is up without
 //! its engine, and goes on renewing the lease. The old copy is then kept as `diverged`.
 
-use crate::standby_node::reported_wal_time;
 use crate::{Fence, PromotionChecks, StandbyNode};
 use jaco_model::command::StandbyReport;
 use jaco_model::entity::{DataOperation, GroupKey};
@@ -71,7 +70,7 @@ pub async fn settle_for_promotion(
             tracker.freshness.check_age_at_loss(max_age.std(), now)
         })?;
     }
-    Ok((as_of, reported_wal_time(state, wal_time)))
+    Ok((as_of, wal_time))
 }
 
 /// Returns true if PostgreSQL would read the `postgresql.auto.conf` of the copies. Otherwise it would

@@ -13,7 +13,7 @@ use crate::{Fence, Tracker};
 use jaco_kit_core::Mono;
 use jaco_model::command::StandbyReport;
 use jaco_model::entity::{Part, Standby, StandbyPlace, UncleanBoot};
-use jaco_model::{Fault, WallMs, level};
+use jaco_model::{Fault, WallMs};
 use jaco_standby::Settled;
 use jaco_state::{State, host_of};
 use jaco_wire::agent::{StandbyNews, StandbyState};
@@ -166,20 +166,14 @@ fn held_without_clones(state: &State, place: &StandbyPlace, cause: &Fault) -> Fa
 }
 
 /// Returns the report about copies whose agent has ended, or `None` if they are still a standby.
-pub fn report_of_end(state: &State, found: &StandbyState) -> Option<StandbyReport> {
+pub fn report_of_end(found: &StandbyState) -> Option<StandbyReport> {
     match *found {
-        StandbyState::Diverged { time, wal_time, .. } => Some(StandbyReport::Diverged {
-            data_as_of: time,
-            wal_as_of: reported_wal_time(state, wal_time),
-        }),
+        StandbyState::Diverged { time, wal_time, .. } => {
+            Some(StandbyReport::Diverged { data_as_of: time, wal_as_of: wal_time })
+        }
         StandbyState::Damaged(_) | StandbyState::Filling => Some(StandbyReport::Gone),
         StandbyState::Whole { .. } => None,
     }
-}
-
-/// Returns `None` while the cluster would reject a report with that time.
-pub(crate) fn reported_wal_time(state: &State, wal_time: Option<WallMs>) -> Option<WallMs> {
-    if state.feature_level() >= level::WAL_TIMES { wal_time } else { None }
 }
 
 /// Returns false once a connection for this place must end.

@@ -4,7 +4,7 @@ use crate::agent::unexpected;
 use crate::volumes::Volumes;
 use crate::wal_receiver::{BackupSession, Checks, Server, WalReceiver, WalReceiverUse};
 use jaco_model::spec::Capture;
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use jaco_state::DataGroup;
 use jaco_wire::agent::{Answer, BackupEnd, BaseBackupWal, Request, ServerRun, WalReceiverObstacle};
 use std::time::Duration;
@@ -99,9 +99,8 @@ async fn ready_run(checks: &mut Checks) -> Result<ServerRun, WalReceiverObstacle
 }
 
 /// Adds `capture: postgres` to the remedies for a long pause, if the user can change to it.
-pub(super) fn with_advice(fault: Fault, capture: &Capture, feature_level: u32) -> Fault {
-    let is_possible = feature_level >= level::SYNC && *capture != Capture::Postgres;
-    if fault.code != ErrorCode::PauseTooLong || !is_possible {
+pub(super) fn with_advice(fault: Fault, capture: &Capture) -> Fault {
+    if fault.code != ErrorCode::PauseTooLong || *capture == Capture::Postgres {
         return fault;
     }
     let Some(remedies) = fault.detail("hint") else { return fault };
@@ -137,13 +136,12 @@ mod tests {
 
     #[test]
     fn a_base_backup_is_advised_only_for_a_long_pause_that_it_can_replace() {
-        let is_advised = |code, capture, feature_level| {
+        let is_advised = |code, capture| {
             let fault = Fault::new(code, "it failed").with("hint", "raise `max_pause`");
-            with_advice(fault.clone(), &capture, feature_level) != fault
+            with_advice(fault.clone(), &capture) != fault
         };
-        assert!(is_advised(ErrorCode::PauseTooLong, Capture::default(), level::SYNC));
-        assert!(!is_advised(ErrorCode::PauseTooLong, Capture::default(), level::SYNC - 1));
-        assert!(!is_advised(ErrorCode::PauseTooLong, Capture::Postgres, level::SYNC));
-        assert!(!is_advised(ErrorCode::NoSpace, Capture::default(), level::SYNC));
+        assert!(is_advised(ErrorCode::PauseTooLong, Capture::default()));
+        assert!(!is_advised(ErrorCode::PauseTooLong, Capture::Postgres));
+        assert!(!is_advised(ErrorCode::NoSpace, Capture::default()));
     }
 }

@@ -79,8 +79,7 @@ impl<'a> BackupSession<'a> {
             outcome = agent.run(Some(store), self) => outcome,
             fault = self.base_backup.until_wal_is_too_long() => return Err(fault),
         };
-        let level = self.volumes.state().feature_level();
-        outcome.map_err(|fault| base_backup::with_advice(fault, &self.work.group.capture, level))
+        outcome.map_err(|fault| base_backup::with_advice(fault, &self.work.group.capture))
     }
 
     /// Reports the phases beside the backup, which therefore goes on without a leader.

@@ -9,7 +9,7 @@ use crate::volumes::Volumes;
 use jaco_agents::engine_fault;
 use jaco_model::command::{DataReport, FoundCopy};
 use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
-use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_runtime::{Engine, PathContent};
 use jaco_state::State;
 use jaco_volumes_core::is_misjudged;
@@ -32,11 +32,11 @@ struct Membership {
 }
 
 impl Membership {
-    /// Returns `None` for no member, and below the level that has diverged copies.
+    /// Returns `None` for no member.
     fn of(volumes: &Volumes, state: &State) -> Option<Membership> {
         let cluster = state.cluster.as_ref()?;
         let node = volumes.cluster.me()?;
-        if state.feature_level() < level::STANDBYS || !state.nodes.contains_key(&node) {
+        if !state.nodes.contains_key(&node) {
             return None;
         }
         Some(Membership { cluster_id: cluster.cluster_id.to_string(), epoch: cluster.epoch, node })

@@ -106,10 +106,10 @@ impl<'a> Destination<'a> {
             (Vec::new(), work.await?)
         } else {
             let marks = copies::marks(engine, &self.copies, &mut mounts).await?;
-            (marks, leftovers::mount_work(engine, state, operation, &mut mounts).await?)
+            (marks, leftovers::mount_work(engine, operation, &mut mounts).await?)
         };
         let histories = if state.standbys.contains_key(&operation.group) {
-            history::mount_of_copies(engine, state, &self.copies, &mut mounts).await?
+            history::mount_of_copies(engine, &self.copies, &mut mounts).await?
         } else {
             Vec::new()
         };

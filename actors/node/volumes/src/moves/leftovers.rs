@@ -8,9 +8,8 @@ use crate::volumes::Volumes;
 use jaco_agents::engine_fault;
 use jaco_model::Fault;
 use jaco_model::entity::DataOperation;
-use jaco_runtime::{AgentSource, Engine, guarded_options};
+use jaco_runtime::{AgentSource, Engine, prune_guard};
 use jaco_state::State;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -23,32 +22,26 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(2);
 /// Creates the work volume unless it exists, and returns its path in the container.
 pub(super) async fn mount_work(
     engine: &Engine,
-    state: &State,
     operation: &DataOperation,
     mounts: &mut Mounts,
 ) -> Result<PathBuf, Fault> {
-    Ok(mounts.writable(ensure_work_volume(engine, state, &owner(operation)).await?))
+    Ok(mounts.writable(ensure_work_volume(engine, &owner(operation)).await?))
 }
 
 /// Mounts an empty volume, which stands in for a part that was never created.
 pub(super) async fn mount_empty(
     engine: &Engine,
-    state: &State,
     operation: &DataOperation,
     mounts: &mut Mounts,
 ) -> Result<PathBuf, Fault> {
     let owner = format!("{}, empty", owner(operation));
-    Ok(mounts.readable(ensure_work_volume(engine, state, &owner).await?))
+    Ok(mounts.readable(ensure_work_volume(engine, &owner).await?))
 }
 
 /// Creates a work volume that no prune takes, unless it exists.
-pub(crate) async fn ensure_work_volume(
-    engine: &Engine,
-    state: &State,
-    owner: &str,
-) -> Result<AgentSource, Fault> {
+pub(crate) async fn ensure_work_volume(engine: &Engine, owner: &str) -> Result<AgentSource, Fault> {
     // No container keeps it from a prune between two attempts.
-    let options = guarded_options(state, "local", BTreeMap::new());
+    let options = prune_guard();
     engine.ensure_work_volume(owner, options).await.map(AgentSource::Volume).map_err(engine_fault)
 }
 

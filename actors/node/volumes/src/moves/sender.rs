@@ -68,18 +68,18 @@ async fn start_agent(
     let found = moved_parts(&engine, &state, &operation, me).await?;
     let mounted = MountedDirectories::of(&found).await;
     let mut mounts = Mounts::default();
-    let work = leftovers::mount_work(&engine, &state, &operation, &mut mounts).await?;
+    let work = leftovers::mount_work(&engine, &operation, &mut mounts).await?;
     let mut places = Vec::new();
     let mut histories = Vec::new();
     for key in operation.incoming() {
         let existing = found.iter().find(|found| found.name == key.name);
         if state.standbys.contains_key(&operation.group) {
             let layout = existing.and_then(|found| found.layout.as_ref());
-            histories.push(history::mount(&engine, &state, &key.name, layout, &mut mounts).await?);
+            histories.push(history::mount(&engine, &key.name, layout, &mut mounts).await?);
         }
         let directory = match existing {
             Some(found) => found.mount(&mut mounts),
-            None => leftovers::mount_empty(&engine, &state, &operation, &mut mounts).await?,
+            None => leftovers::mount_empty(&engine, &operation, &mut mounts).await?,
         };
         // Both agents name a part as its copy does.
         let part = recorded_copy(&state, key)?.part.clone();

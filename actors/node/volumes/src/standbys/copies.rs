@@ -127,7 +127,7 @@ impl<'a> Copies<'a> {
     pub(super) async fn wal_task(&self) -> Result<(Mounts, Task), Fault> {
         let mut mounts = Mounts::default();
         let work = StandbyWork::of(self.place, &self.copies);
-        let directory = work.mount_files(&self.engine, self.state, &mut mounts).await?;
+        let directory = work.mount_files(&self.engine, &mut mounts).await?;
         Ok((mounts, Task::StoreWal(directory)))
     }
 
@@ -215,8 +215,7 @@ impl<'a> Copies<'a> {
         let Some(time) = self.copies.iter().map(|copy| copy.data_as_of).min() else {
             return Ok(None);
         };
-        let histories =
-            history::mount_of_copies(&self.engine, self.state, &self.copies, mounts).await?;
+        let histories = history::mount_of_copies(&self.engine, &self.copies, mounts).await?;
         Ok(Some(FormerPrimary { time, histories }))
     }
 }

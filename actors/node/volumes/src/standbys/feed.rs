@@ -220,8 +220,7 @@ async fn task(
     let mut histories = Vec::new();
     for (name, part) in &call.parts {
         let found = found.iter().find(|found| found.name == *name).ok_or_else(changed)?;
-        let history =
-            history::mount(engine, state, name, found.layout.as_ref(), &mut mounts).await?;
+        let history = history::mount(engine, name, found.layout.as_ref(), &mut mounts).await?;
         let directory = match &found.layout {
             // A mount of the volume itself would keep anyone from removing it.
             Some(VolumeLayout::Below(above)) => {
@@ -239,7 +238,6 @@ async fn task(
         histories,
         wal_prohibition: wal_prohibition(group),
         exclude: terms.exclude.clone(),
-        has_file_points: terms.has_file_points,
         cut_wal_within: terms.cut_wal_within,
     };
     Ok((mounts, Task::Feed(task)))

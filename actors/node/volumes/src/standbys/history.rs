@@ -12,7 +12,6 @@ use jaco_agents::engine_fault;
 use jaco_model::Fault;
 use jaco_model::entity::VolumeCopy;
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
-use jaco_state::State;
 use jaco_volumes_core::needs_histories;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,7 +25,6 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(2);
 /// Returns the history file of a part in the container. `layout` is `None` for a host directory.
 pub(crate) async fn mount(
     engine: &Engine,
-    state: &State,
     name: &str,
     layout: Option<&VolumeLayout>,
     mounts: &mut Mounts,
@@ -34,7 +32,7 @@ pub(crate) async fn mount(
     if let Some(VolumeLayout::Below(above)) = layout {
         return Ok(mounts.writable(AgentSource::Path(above.clone())).join(FILE));
     }
-    let shared = ensure_work_volume(engine, state, &shared_owner()).await?;
+    let shared = ensure_work_volume(engine, &shared_owner()).await?;
     let file = format!("{}.json", &blake3::hash(name.as_bytes()).to_hex()[..32]);
     Ok(mounts.writable(shared).join(file))
 }
@@ -42,7 +40,6 @@ pub(crate) async fn mount(
 /// Returns the history files of copies that exist.
 pub(crate) async fn mount_of_copies(
     engine: &Engine,
-    state: &State,
     copies: &[&VolumeCopy],
     mounts: &mut Mounts,
 ) -> Result<Vec<PathBuf>, Fault> {
@@ -53,7 +50,7 @@ pub(crate) async fn mount_of_copies(
         } else {
             engine.volume_layout(&copy.location()).await.map_err(engine_fault)?
         };
-        files.push(mount(engine, state, &copy.key.name, layout.as_ref(), mounts).await?);
+        files.push(mount(engine, &copy.key.name, layout.as_ref(), mounts).await?);
     }
     Ok(files)
 }

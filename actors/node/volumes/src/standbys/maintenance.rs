@@ -219,7 +219,7 @@ impl Maintenance<'_> {
             }
             StandbyState::Filling | StandbyState::Whole { .. } => {}
         }
-        report_of_end(&self.volumes.state(), &found).ok_or_else(changed)
+        report_of_end(&found).ok_or_else(changed)
     }
 
     async fn report(&self, step: StandbyReport) -> Result<(), Fault> {

@@ -65,7 +65,7 @@ impl StandbyWork {
             let directory = filling::mount(engine, copy, mounts).await?;
             places.push(ReceivedPlace { part: copy.part.clone(), directory });
         }
-        let work = self.mount_files(engine, state, mounts).await?;
+        let work = self.mount_files(engine, mounts).await?;
         Ok(StandbyCopies {
             places,
             work,
@@ -89,17 +89,16 @@ impl StandbyWork {
             return Ok(None);
         }
         let copies = Vec::from_iter(&self.copies);
-        let histories = history::mount_of_copies(engine, state, &copies, mounts).await?;
+        let histories = history::mount_of_copies(engine, &copies, mounts).await?;
         Ok(Some(KeptParts { parts, histories }))
     }
 
     pub(super) async fn mount_files(
         &self,
         engine: &Engine,
-        state: &State,
         mounts: &mut Mounts,
     ) -> Result<PathBuf, Fault> {
-        Ok(mounts.writable(ensure_work_volume(engine, state, &self.owner()).await?))
+        Ok(mounts.writable(ensure_work_volume(engine, &self.owner()).await?))
     }
 
     pub(super) async fn settle(
@@ -212,7 +211,7 @@ pub(crate) async fn mount_for_move(
     if copies.are_former().await? {
         copies.settle().await?;
     }
-    work.mount_files(&engine, state, mounts).await
+    work.mount_files(&engine, mounts).await
 }
 
 /// Fails unless copies that were a standby are one whole point.

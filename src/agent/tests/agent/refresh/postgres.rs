@@ -398,19 +398,14 @@ fn a_checkpoint_after_a_bulk_load_does_not_end_the_wal() {
     assert_eq!(trial.promote().1, "50001|50001");
 }
 
-fn trial_with_file_points(cut_wal_within: Option<Millis>) -> Trial {
-    Trial::start_with("", |nodes| {
-        nodes.start_feeding(|task| {
-            task.has_file_points = true;
-            task.cut_wal_within = cut_wal_within;
-        })
-    })
+fn trial_with_cutoff(cut_wal_within: Option<Millis>) -> Trial {
+    Trial::start_with("", |nodes| nodes.start_feeding(|task| task.cut_wal_within = cut_wal_within))
 }
 
 /// Promotes a standby whose files are those of the row 10, and whose WAL has the row 2000. Returns
 /// whether the WAL has a time of its own, and the rows.
 fn promote_with_older_files(cut_wal_within: Option<Millis>) -> (bool, String) {
-    let mut trial = trial_with_file_points(cut_wal_within);
+    let mut trial = trial_with_cutoff(cut_wal_within);
     let upload = trial.nodes.source("upload");
     fs::write(&upload, "10").expect("the volume exists");
     delay();
@@ -444,7 +439,7 @@ fn all_wal_is_used_for_a_service_and_for_files_that_are_too_old() {
 
 #[test]
 fn a_point_of_the_data_directory_replaces_an_earlier_cutoff() {
-    let mut trial = trial_with_file_points(Some(Millis(100 * STEP_MS)));
+    let mut trial = trial_with_cutoff(Some(Millis(100 * STEP_MS)));
     trial.server.insert(2, 10);
     trial.await_wal();
     trial.server.insert(11, 20);

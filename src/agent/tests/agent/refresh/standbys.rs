@@ -71,7 +71,6 @@ impl Nodes {
             histories,
             wal_prohibition: None,
             exclude: Vec::new(),
-            has_file_points: false,
             cut_wal_within: None,
         };
         adjust(&mut feeding);

@@ -118,7 +118,6 @@ pub(super) fn start_source_agent(
         histories: Vec::new(),
         wal_prohibition: None,
         exclude: Vec::new(),
-        has_file_points: terms.has_file_points,
         cut_wal_within: terms.cut_wal_within,
     };
     let engine_start = world.host(peer.host).engine.started_at_ms;

@@ -218,7 +218,7 @@ fn open_stream(world: &mut World, view: View<'_>, held: &mut Held) -> Progress {
     match poll_once(prepare_connection(&mut node, view.state, (view.standby, view.place), now))? {
         Poll::Pending => Ok(None),
         Poll::Ready(Preparation::Report(step)) => Ok(Some(step)),
-        Poll::Ready(Preparation::Unusable(found)) => ending(world, view, &found),
+        Poll::Ready(Preparation::Unusable(found)) => ending(world, &found),
         Poll::Ready(Preparation::Ready) => start_agents(world, view, held),
     }
 }
@@ -243,7 +243,7 @@ fn start_agents(world: &mut World, view: View<'_>, held: &mut Held) -> Progress 
     });
     let agent = match opened? {
         Opened::Ready(agent) => agent,
-        Opened::Refused(found) => return ending(world, view, &found),
+        Opened::Refused(found) => return ending(world, &found),
     };
     if let Some(memory) = memory_mut(world, host)
         && !memory.wal_store.as_ref().is_some_and(|store| store.is_for(place))
@@ -298,7 +298,7 @@ fn take_messages(
         match frame {
             Some(Frame::Refresh(message)) => {
                 if let Some(found) = take_message(world, &message, stream, tracker)? {
-                    return ending(world, view, &found);
+                    return ending(world, &found);
                 }
             }
             Some(Frame::Wal(message)) => {
@@ -351,7 +351,7 @@ fn take_message(
 }
 
 /// Returns the report of copies that take no recovery point. No fault damages them.
-fn ending(world: &mut World, view: View<'_>, found: &StandbyState) -> Progress {
+fn ending(world: &mut World, found: &StandbyState) -> Progress {
     match found {
         StandbyState::Diverged { .. } => count(world, Milestone::Divergence),
         // A scenario may remove a volume, and the ledger with it.
@@ -360,7 +360,7 @@ fn ending(world: &mut World, view: View<'_>, found: &StandbyState) -> Progress {
         }
         _ => {}
     }
-    report_of_end(view.state, found).ok_or_else(changed).map(Some)
+    report_of_end(found).ok_or_else(changed).map(Some)
 }
 
 pub(super) fn silent_source() -> Fault {

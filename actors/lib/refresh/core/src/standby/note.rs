@@ -18,7 +18,7 @@ pub(crate) enum Note {
         is_full: bool,
     },
     Confirm(Scope, Timing),
-    /// It confirms [`Scope::OutsideWal`], and needs feature level 8.
+    /// It confirms [`Scope::OutsideWal`].
     #[serde(rename = "ConfirmMarked")]
     ConfirmWithCutoff(WalCutoff, Timing),
     Begin(PassKind),
@@ -83,10 +83,10 @@ pub struct Seal {
     /// The end of the WAL at the recovery point's instant.
     #[serde(rename = "log_mark", default, skip_serializing_if = "Option::is_none")]
     pub wal_cutoff: Option<WalCutoff>,
-    /// True if the database's directories stay at their earlier recovery point. Needs feature level 8.
+    /// True if the database's directories stay at their earlier recovery point.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_files_only: bool,
-    /// True if all other files stay at their earlier recovery point. It needs feature level 8.
+    /// True if all other files stay at their earlier recovery point.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_database_only: bool,
 }

@@ -40,7 +40,7 @@ pub(super) async fn refresh(
     let order = scan.order;
     let covered = agent.shipper.begin_scan(scan.start);
     // It is read first: files that the listing finds unchanged were the same at this instant.
-    let cutoff = if host.task().has_file_points { agent.shipper.cutoff() } else { None };
+    let cutoff = agent.shipper.cutoff();
     let listing_began = host.uptime();
     let listing = if order.is_quiescent_allowed { Some(Listing::of(host.files())?) } else { None };
     let comparison = match &listing {
@@ -71,9 +71,6 @@ async fn confirm_files(
     scan: &Scan<'_>,
     cutoff: Option<WalCutoff>,
 ) -> Result<Finding, Fault> {
-    if !agent.host.task().has_file_points {
-        return agent.standby.confirm(Scope::OutsideWal, scan.start).await;
-    }
     match cutoff {
         Some(cutoff) if agent.shipper.ship_up_to(cutoff)? => {
             agent.standby.confirm_with_cutoff(cutoff, scan.start).await
@@ -90,8 +87,7 @@ async fn make_point(
 ) -> Result<Finding, Fault> {
     scan.prepare_once(&mut agent.standby).await?;
     let has_control_file = listing.as_ref().is_none_or(|listing| listing.has_name(CONTROL_NAME));
-    let may_be_file_point = agent.host.task().has_file_points && !scan.order.is_forced;
-    let omitted: &[EntryPath] = if may_be_file_point { &covered } else { &[] };
+    let omitted: &[EntryPath] = if scan.order.is_forced { &[] } else { &covered };
     let mut candidate =
         listing.map(|listing| agent.standby.side.begin_quiescent(listing, omitted)).transpose()?;
     if let Some(point) = candidate.take_if(|point| point.is_files_only()) {

@@ -11,7 +11,7 @@ use jaco_kit_core::{Mono, Now};
 use jaco_model::entity::InstanceState;
 use jaco_model::exit::Exit;
 use jaco_model::spec::RestartCondition;
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use jaco_queries::missing_volume_fault_of;
 use std::time::Duration;
 
@@ -151,10 +151,7 @@ impl Attempts {
     }
 
     /// Adds a fault to those of the stop that is in progress.
-    pub(super) fn record_unclean_stop(&mut self, mut fault: Fault, cx: &Context<'_>) {
-        if cx.state.feature_level() < level::UNCLEAN_STOPS {
-            return;
-        }
+    pub(super) fn record_unclean_stop(&mut self, mut fault: Fault) {
         if let Some(earlier) = &self.unclean_stop {
             fault.message = format!("{}; {}", earlier.message, fault.message);
         }

@@ -13,8 +13,8 @@ use crate::{
     Writer,
 };
 use jaco_kit_core::{Now, OpId};
+use jaco_model::WallMs;
 use jaco_model::exit::Exit;
-use jaco_model::{WallMs, level};
 use std::collections::BTreeSet;
 
 impl Task {
@@ -241,9 +241,7 @@ impl Task {
     fn process_killed_for_memory(&mut self, cx: &Context<'_>) {
         let Task { assignment, phase, container, attempts, .. } = self;
         container.memory_kills_mut().record_event(cx.now);
-        if cx.state.feature_level() >= level::MEMORY_KILLS {
-            container.memory_kills_mut().report(cx.now);
-        }
+        container.memory_kills_mut().report(cx.now);
         // With cgroup v2, this event can follow that of the exit.
         if phase.is_after_exit() {
             attempts.amend_kill(attempts.explain_exit(Exit::KILLED, assignment, container, cx.now));

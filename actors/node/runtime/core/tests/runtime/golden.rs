@@ -102,7 +102,7 @@ fn a_first_start_waits_until_its_data_is_recorded() {
 #[test]
 fn a_finished_job_on_a_retired_copy_reports_no_volume() {
     let mut script = Script::new();
-    let text = "node up\nservice job job volume=pg\napply\nengine up\n\
+    let text = "service job job volume=pg\napply\nengine up\n\
                 copy jaco_shop_pg 1 primary\nplace shop-job-0.g1\nrun 2\nexit shop-job-0.g1 0\nrun 2";
     text.lines().for_each(|line| script.run_command(line));
     // A restore takes the volume to another node.
@@ -114,7 +114,7 @@ fn a_finished_job_on_a_retired_copy_reports_no_volume() {
 
 #[test]
 fn nothing_starts_in_a_directory_that_is_about_to_be_renamed() {
-    let waiting = "node up\nservice web folder=/srv/pg\napply\nengine up\n\
+    let waiting = "service web folder=/srv/pg\napply\nengine up\n\
                    copy /srv/pg 0 retired unmarked\nplace shop-web-0.g1\nrun 9";
     assert!(!Script::play(waiting).contains("  create "));
     assert!(
@@ -136,7 +136,7 @@ fn a_job_with_one_attempt_starts_at_most_once_whenever_it_is_interrupted() {
         for ms in (0..200).step_by(5) {
             let mut script = Script::new();
             let text = format!(
-                "node up\nservice job job restart=no\napply\nengine up\nplace shop-job-0.g1\n\
+                "service job job restart=no\napply\nengine up\nplace shop-job-0.g1\n\
                  run 0.{ms:03}\n{interruption}\nrun 99\nexit shop-job-0.g1 0\nrun 99"
             );
             text.lines().for_each(|line| script.run_command(line));
@@ -156,7 +156,7 @@ fn a_run_that_ends_unobserved_has_its_own_end_and_an_honest_reason() {
     ] {
         let mut script = Script::new();
         let text = format!(
-            "node up\nservice db\napply\nengine up\nstart db command attached\n\
+            "service db\napply\nengine up\nstart db command attached\n\
              client shop-db.run1.g1 waits\nrun 2\n{before}\nexit shop-db.run1.g1 0"
         );
         text.lines().for_each(|line| script.run_command(line));
@@ -181,8 +181,7 @@ fn a_run_that_ends_unobserved_has_its_own_end_and_an_honest_reason() {
 #[test]
 fn a_run_has_neither_the_name_nor_the_anonymous_volumes_of_its_service() {
     let mut script = Script::new();
-    let text =
-        "node up\nservice web anonymous published=80\napply\nengine up\nstart web command\nrun 1";
+    let text = "service web anonymous published=80\napply\nengine up\nstart web command\nrun 1";
     text.lines().for_each(|line| script.run_command(line));
     let plan = script.world.engine.last_plan.expect("a container");
     assert_eq!(plan.endpoints[0].aliases, ["shop-web.run1"]);

@@ -16,7 +16,7 @@ fn removes_a_volume(script: &mut Script) -> bool {
 #[test]
 fn an_anonymous_volume_stays_while_its_service_is_retired() {
     let mut script = Script::new();
-    let text = "node up\nservice db anonymous\napply\nengine up\nplace shop-db-0.g1\nrun 9\n\
+    let text = "service db anonymous\napply\nengine up\nplace shop-db-0.g1\nrun 9\n\
                 without db\nservice web\napply\nretire shop-db-0.g1\nrun 20";
     text.lines().for_each(|line| script.run_command(line));
     // The fake engine does not list the volumes that it creates with a container.

@@ -5,6 +5,7 @@ use crate::script::{Script, instance};
 use jaco_model::command::Command;
 use jaco_model::entity::{InstanceState, InstanceStatus};
 use jaco_model::{ErrorCode, Fault};
+use std::sync::Arc;
 
 /// A node with the service `web`, whose start limit is 20 s.
 struct Site(Script);
@@ -12,7 +13,7 @@ struct Site(Script);
 impl Site {
     fn serving(options: &str, ports: &[u16], listeners: &str) -> Site {
         let mut site = Site(Script::new());
-        site.run("node up; engine up");
+        site.run("engine up");
         site.apply(options, ports);
         site.listen(listeners);
         site.run("place shop-web-0.g1; run 9");
@@ -190,9 +191,11 @@ fn a_replica_with_a_closed_port_stays_ready_through_an_upgrade_and_a_restart() {
     site.apply("probe", &[80]);
     site.run("engine up; place shop-web-0.g1; run 9");
     let before = site.status(1).clone();
-    assert_eq!((before.state, &before.route_ports), (InstanceState::Running, &None));
-    // `node up` raises the feature level.
-    site.run("node up; run 30; daemon restart; run 30");
+    assert_eq!(before.state, InstanceState::Running);
+    // A status from before feature level 8 has no ports.
+    let stored = site.0.world.state.instances.get_mut(&instance("shop-web-0.g1")).unwrap();
+    Arc::make_mut(stored).status.route_ports = None;
+    site.run("daemon restart; run 30; daemon restart; run 30");
     assert!(site.status(1).route_ports.as_ref().unwrap().is_overdue);
     assert_eq!(site.status(1).history, before.history);
 }

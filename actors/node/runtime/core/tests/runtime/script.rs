@@ -147,7 +147,7 @@ impl Script {
         }
     }
 
-    /// `joins` adds a voter at the newest feature level; `down` and `up` are about this node.
+    /// `joins` adds a voter; `down` and `up` are about this node.
     fn change_node(&mut self, word: &str) {
         let state = &mut self.world.state;
         let mut node = Node::clone(&state.nodes[&NodeId::from(fixture::NODE)]);
@@ -157,8 +157,6 @@ impl Script {
             _ => node.status = NodeStatus::Ready,
         }
         state.nodes.insert(node.id.clone(), Arc::new(node));
-        Arc::make_mut(state.cluster.as_mut().expect("a cluster")).feature_level =
-            jaco_model::level::NEWEST;
         let state = Arc::new(state.clone());
         self.world.deliver(Input::StateChanged(state));
     }

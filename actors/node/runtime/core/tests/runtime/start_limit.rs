@@ -16,7 +16,6 @@ fn only_start_first_on_shared_volumes_is_stopped_at_the_limit() {
         request.spec.project_data = Some(Box::default());
         request.spec.volumes.get_mut("uploads").unwrap().shared = true;
         let mut script = Script::new();
-        script.run_command("node up");
         script.run_command("engine up");
         script.world.write(Command::Apply(request));
         script.run_command("place shop-web-0.g1");

@@ -10,7 +10,7 @@ use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_model::command::Command;
 use jaco_model::entity::{Capacity, Desired};
 use jaco_model::event::Event;
-use jaco_model::{ClusterId, ErrorCode, Fault, InstanceId, NodeId};
+use jaco_model::{ClusterId, ErrorCode, Fault, InstanceId, NodeId, level};
 use jaco_runtime_core::{
     Effect, EngineEvent, EngineFacts, Host, Input, PullReason, RuntimeCore, Settings,
 };
@@ -76,7 +76,7 @@ fn new_core(settings: &Settings, seed: u64) -> RuntimeCore {
         cluster: ClusterId::from(CLUSTER),
         address: String::new(),
         api_address: String::new(),
-        version: "0.1.0".to_owned(),
+        version: level::first_version(level::NEWEST),
         reserved: Capacity::default(),
         labels: BTreeMap::new(),
     };
@@ -114,6 +114,9 @@ impl World {
             accepted: 0,
         };
         world.write(fixture::init());
+        let cluster = world.state.cluster.as_mut().expect("it was just created");
+        Arc::make_mut(cluster).feature_level = level::NEWEST;
+        world.deliver(Input::StateChanged(Arc::new(world.state.clone())));
         world
     }
 

@@ -31,8 +31,7 @@ pub(crate) fn state_after(change: fn(&mut ServiceSpec, &mut ServiceSpec)) -> Sta
     for (index, command) in (1..).zip(commands) {
         let envelope = fixtures::envelope(u128::from(index), fixtures::START, "local", command);
         jaco_state::apply(&mut state, index, &envelope).result.expect("the commands are valid");
-        Arc::make_mut(state.cluster.as_mut().expect("it exists")).feature_level =
-            level::PROJECT_DATA;
+        Arc::make_mut(state.cluster.as_mut().expect("it exists")).feature_level = level::FLOOR;
     }
     let place = StandbyPlace {
         id: ID,

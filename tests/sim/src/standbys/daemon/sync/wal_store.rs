@@ -226,7 +226,7 @@ impl WalStore {
         }
         let id = self.place.id;
         if !is_reporting(world, self.copy.host, Duty::WalStore)
-            && let Some(step) = report_of_end(&world.ledger.newest, found)
+            && let Some(step) = report_of_end(found)
         {
             count(world, Milestone::Divergence);
             report_for(world, self.copy.host, Duty::WalStore, DataReport::Standby { id, step });

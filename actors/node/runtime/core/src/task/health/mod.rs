@@ -18,7 +18,7 @@ use failing_check::Inspections;
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{InstanceStatus, RoutePorts};
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{Fault, Millis, WallMs, level};
+use jaco_model::{Fault, Millis, WallMs};
 use jaco_queries::may_listen_later;
 use port_readiness::PortWatch;
 use port_trials::PortTrials;
@@ -166,9 +166,7 @@ impl HealthMonitor {
         cx: &Context<'_>,
     ) {
         let Some(open) = self.ports.listed(op, open, assignment, cx) else { return };
-        if cx.state.feature_level() >= level::LISTENING_PORTS {
-            self.listening = open.iter().copied().take(REPORTED_PORTS_MAX).collect();
-        }
+        self.listening = open.iter().copied().take(REPORTED_PORTS_MAX).collect();
         if !open.is_empty() {
             self.checks.begin_early_check(cx.now.mono);
         }

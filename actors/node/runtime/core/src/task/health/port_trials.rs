@@ -8,8 +8,8 @@ use crate::context::Context;
 use crate::task::Assignment;
 use crate::{Effect, PortTrial};
 use jaco_kit_core::{Mono, OpId};
+use jaco_model::Revision;
 use jaco_model::entity::RoutePorts;
-use jaco_model::{Revision, level};
 use jaco_queries::{judged_ports, may_listen_later};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -66,7 +66,7 @@ impl PortTrials {
 
     fn follow_routes(&mut self, assignment: &Assignment, cx: &Context<'_>) {
         let Some(current) = cx.state.current(&assignment.instance().deployment) else { return };
-        if self.revision == Some(current.number) || cx.state.feature_level() < level::ROUTE_PORTS {
+        if self.revision == Some(current.number) {
             return;
         }
         let is_past_start = self.has_begun()

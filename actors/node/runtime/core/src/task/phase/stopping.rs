@@ -239,7 +239,7 @@ impl GracefulStop {
         }
         let used_up = self.used_up_grace(assignment, cx.now.mono);
         if let Some(fault) = faults::pre_stop_failure(result, used_up) {
-            attempts.record_unclean_stop(fault, cx);
+            attempts.record_unclean_stop(fault);
         }
         self.step = match container.running() {
             Some(running) => self.run_hook(index + 1, assignment, &running.id, cx),
@@ -264,10 +264,10 @@ impl GracefulStop {
         if code == Exit::KILLED
             && let Some(grace) = self.used_up_grace(assignment, cx.now.mono)
         {
-            attempts.record_unclean_stop(faults::killed_after(grace), cx);
+            attempts.record_unclean_stop(faults::killed_after(grace));
         } else if !assignment.is_job() && !CLEAN_EXIT_CODES.contains(&code) {
             // The run of a job has the exit code.
-            attempts.record_unclean_stop(faults::failed_in_stop(code), cx);
+            attempts.record_unclean_stop(faults::failed_in_stop(code));
         }
     }
 
