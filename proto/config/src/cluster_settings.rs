@@ -62,7 +62,7 @@ pub fn check_setting(path: &str, value: Option<&str>) -> Result<(), Fault> {
         }
         let fault =
             invalid(path, "format", "was sent as a plain setting, which is not kept secret");
-        return Err(fault.with("hint", "use jaco 0.7.0 or newer, or `secrets` in the API"));
+        return Err(fault.with("hint", "use `jaco cluster set`, or `secrets` in the API"));
     }
     let key = find_settable(path).ok_or_else(|| not_settable(path))?;
     let Some(value) = value else { return Ok(()) };

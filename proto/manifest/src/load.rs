@@ -105,9 +105,9 @@ const KEPT_BYTES_MAX: usize = 2 << 20;
 
 impl Loaded {
     /// Moves the disabled services into the compose tree, so that the revision stores them for
-    /// `jaco run`. They stay out if the cluster's feature level or the size limits forbid it.
-    pub fn keep_disabled(&mut self, feature_level: u32) {
-        if feature_level < jaco_model::level::JOBS || self.disabled.is_empty() {
+    /// `jaco run`. They stay out if the size limits forbid it.
+    pub fn keep_disabled(&mut self) {
+        if self.disabled.is_empty() {
             return;
         }
         let mut compose = self.compose.clone();

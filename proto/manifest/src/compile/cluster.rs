@@ -1,6 +1,7 @@
 //! The cluster that a manifest is compiled for, and the defaults that depend on it.
 
-use super::decode::context::{Context, Location};
+use super::decode::context::Context;
+use super::deploy::constraints;
 use super::deploy::deploy_section::default_restart;
 use super::deploy::service::Draft;
 use super::{HostData, PathKind};
@@ -8,7 +9,7 @@ use jaco_model::data::is_broad;
 use jaco_model::entity::Node;
 use jaco_model::name::normalise_path;
 use jaco_model::spec::{BoundPath, DeploymentSpec, MountKind, RestartCondition};
-use jaco_model::{ErrorCode, NodeName, ServiceName, level};
+use jaco_model::{NodeName, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -27,7 +28,7 @@ pub struct ClusterContext<'a> {
     /// Paths bound in place, from the newest revision that has any.
     pub bound: BTreeMap<&'a String, &'a BoundPath>,
     /// The last known place of each host path that the deployment has bound or written, by its
-    /// absolute path. It also has those that `bound` lacks. Empty below feature level 7.
+    /// absolute path. It also has those that `bound` lacks.
     pub places: BTreeMap<String, BoundPath>,
     /// Absolute paths of the deployment's files that were ever bound in place.
     pub bound_files: BTreeSet<String>,
@@ -90,10 +91,6 @@ impl Default for ClusterContext<'_> {
 }
 
 impl ClusterContext<'_> {
-    pub(crate) fn has_compose_level(&self) -> bool {
-        self.level >= level::COMPOSE
-    }
-
     /// Returns the place of a path that an earlier revision has bound, preferably one that was never
     /// moved. It is kept, so that an apply from another checkout does not point a database at an
     /// empty directory.
@@ -151,58 +148,24 @@ impl ClusterContext<'_> {
     /// Returns the directory on a node in which project paths are bound.
     pub(crate) fn bind_directory(&self) -> Option<&str> {
         let kept = self.kept_home().map(|home| home.directory.as_str());
-        if kept.is_none() && self.has_compose_level() { self.directory } else { kept }
+        kept.or(self.directory)
     }
 
-    /// Returns true if the feature level allows `feature`; otherwise reports an error.
-    pub(crate) fn require_level(
-        &self,
-        cx: &mut Context,
-        location: &Location,
-        feature: &str,
-    ) -> bool {
-        self.require(cx, location, feature, level::COMPOSE)
-    }
-
-    /// Like [`ClusterContext::require_level`], for a feature of the level `needed`.
-    pub(crate) fn require(
-        &self,
-        cx: &mut Context,
-        location: &Location,
-        feature: &str,
-        needed: u32,
-    ) -> bool {
-        if self.level < needed {
-            let version = level::first_version(needed);
-            let message = format!(
-                "{feature} needs feature level {needed}; when all members run {version}: jaco \
-                 cluster feature raise"
-            );
-            cx.push(location.problem(ErrorCode::VersionSkew, message));
-        }
-        self.level >= needed
-    }
-
-    /// Applies the defaults that depend on the feature level, so that nodes of different versions
-    /// compile a manifest identically.
+    /// Normalises the constraints, and applies the defaults that depend on the deployed service.
     pub(crate) fn apply_defaults(
         &self,
         cx: &mut Context,
         draft: &mut Draft,
         path_kind: Option<&dyn Fn(&str) -> PathKind>,
     ) {
-        if self.level >= level::CASELESS_CONSTRAINTS {
-            super::deploy::constraints::ignore_case(draft);
-        }
-        if self.level >= level::QUALIFIED_HOSTNAMES {
-            super::deploy::constraints::shorten_hostnames(cx, draft);
-        }
+        constraints::ignore_case(draft);
+        constraints::shorten_hostnames(cx, draft);
         let running = self.current.and_then(|spec| spec.services.get(&draft.name));
         // Keep the policy of a deployed service: a worker that exits after some jobs may rely on
         // being restarted.
         let restarts_always =
             running.is_some_and(|service| service.restart.condition == RestartCondition::Any);
-        if self.has_compose_level() && draft.may_complete && !restarts_always {
+        if draft.may_complete && !restarts_always {
             draft.restart.get_or_insert_with(|| default_restart(RestartCondition::UnlessCompleted));
         }
         for spanned in &mut draft.mounts {
@@ -210,44 +173,29 @@ impl ClusterContext<'_> {
             let before = running.and_then(|service| {
                 service.container.mounts.iter().find(|mount| mount.target == *target)
             });
-            match &mut spanned.value.mount.kind {
-                MountKind::Bind { source, create_host_path, .. }
-                    if spanned.value.creates_by_default =>
-                {
-                    let path = spanned.value.project_path.as_ref();
-                    *create_host_path = match before.map(|mount| &mount.kind) {
-                        _ if !self.has_compose_level() => false,
-                        // Keep the deployed value, because changing it would replace the container.
-                        Some(MountKind::Bind { source: old, create_host_path, .. })
-                            if !self.rebinds
-                                && path.map_or(old == source, |path| {
-                                    self.bound.contains_key(path)
-                                }) =>
-                        {
-                            *create_host_path
-                        }
-                        // A path that has content must not be created empty on another node.
-                        _ => {
-                            draft.deploy.is_global() && path.is_none()
-                                || !path_kind.is_some_and(|path_kind| {
-                                    matches!(
-                                        path_kind(path.unwrap_or(source)),
-                                        PathKind::File(_) | PathKind::NonEmptyDir
-                                    )
-                                })
-                        }
-                    };
-                }
-                MountKind::Tmpfs { options, .. }
-                    if !self.has_compose_level() && !options.is_empty() =>
-                {
-                    let options = std::mem::take(options).join(",");
-                    cx.warn(
-                        &spanned.location,
-                        format!("ignored below feature level {}: {options}", level::COMPOSE),
-                    );
-                }
-                _ => {}
+            if let MountKind::Bind { source, create_host_path, .. } = &mut spanned.value.mount.kind
+                && spanned.value.creates_by_default
+            {
+                let path = spanned.value.project_path.as_ref();
+                *create_host_path = match before.map(|mount| &mount.kind) {
+                    // Keep the deployed value, because changing it would replace the container.
+                    Some(MountKind::Bind { source: old, create_host_path, .. })
+                        if !self.rebinds
+                            && path.map_or(old == source, |path| self.bound.contains_key(path)) =>
+                    {
+                        *create_host_path
+                    }
+                    // A path that has content must not be created empty on another node.
+                    _ => {
+                        draft.deploy.is_global() && path.is_none()
+                            || !path_kind.is_some_and(|path_kind| {
+                                matches!(
+                                    path_kind(path.unwrap_or(source)),
+                                    PathKind::File(_) | PathKind::NonEmptyDir
+                                )
+                            })
+                    }
+                };
             }
         }
     }

@@ -2,7 +2,6 @@
 //!
 //! An image that was built or pushed apart from the files is refused once it is pinned.
 
-use super::Input;
 use super::data::backup::nightly;
 use super::decode::context::{Context, Fields, Item, Location, Spanned};
 use super::decode::schema::{Schema, closed, honoured};
@@ -11,7 +10,6 @@ use super::deploy::service_index::Services;
 use super::jobs::schedule::{self, UTC};
 use crate::Reason;
 use jaco_model::image::{canonical_reference, familiar};
-use jaco_model::level;
 use jaco_model::spec::{DeploymentSpec, FollowImage, PullPolicy, ServiceSpec};
 use jaco_model::timetable::Timetable;
 
@@ -70,19 +68,13 @@ pub(crate) fn resolve(draft: &Draft) -> Option<FollowImage> {
 }
 
 /// Checks each followed reference against all services that have it.
-pub(crate) fn check(
-    cx: &mut Context,
-    input: &Input<'_>,
-    spec: &DeploymentSpec,
-    services: &Services<'_>,
-) {
+pub(crate) fn check(cx: &mut Context, spec: &DeploymentSpec, services: &Services<'_>) {
     for (reference, setting) in spec.followed_images() {
         let users = spec.services_with_image(&reference);
         let drafts = Vec::from_iter(users.iter().filter_map(|user| services.enabled(&user.name)));
         let mut with_key =
             drafts.iter().filter_map(|draft| Some((*draft, draft.options.follow_image.as_ref()?)));
         let Some((first, key)) = with_key.next() else { continue };
-        input.cluster.require(cx, &key.location, "following an image", level::FOLLOWS);
         for (other, other_key) in with_key {
             check_same_setting(cx, first, other, &other_key.location);
         }

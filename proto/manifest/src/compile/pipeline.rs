@@ -16,14 +16,13 @@ use super::traffic::{database_ports, networks, port_checks, route_checks, route_
 use super::{Build, Input, Outcome, follow_image};
 use crate::{Problem, Problems, Reason};
 use jaco_model::spec::{DeploymentSpec, DnsProvider, NetworkSpec, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Compiles the documents of one deployment.
 pub fn compile(input: &Input<'_>) -> Outcome {
     let outcome = compile_once(input);
-    let cluster = &input.cluster;
-    if cluster.host_data.is_provisional && cluster.level >= level::OBSERVED_BINDS {
+    if input.cluster.host_data.is_provisional {
         return host_data::with_both_readings(input, outcome, compile_once);
     }
     outcome
@@ -73,7 +72,7 @@ pub(crate) fn compile_documents(
     port_checks::share_with_daemon(cx, &mut drafts);
     templates::expand_mounts(cx, &input.cluster, &name, &mut drafts, &volumes);
     drafts.iter_mut().for_each(|draft| complete_draft(cx, input, &name, &objects, draft));
-    templates::expand_volume_names(cx, &input.cluster, &name, &mut drafts, &mut volumes);
+    templates::expand_volume_names(cx, &name, &mut drafts, &mut volumes);
     let devices = super::data::volume_devices::resolve(cx, input, &drafts, &mut volumes);
     let pins = project_paths::resolve(cx, input, &mut drafts, &volumes, &devices);
     host_data::mark(cx, input, &mut drafts);
@@ -86,10 +85,9 @@ pub(crate) fn compile_documents(
         networks: &declared,
         volumes: &volumes,
         has_project_keys: keys.location().is_some(),
-        level: input.cluster.level,
     };
     let mut specs = resolve_services(cx, &services, &declarations);
-    templates::mark_mounts(cx, &input.cluster, &drafts, &volumes, &mut specs);
+    templates::mark_mounts(&input.cluster, &drafts, &volumes, &mut specs);
     dependency_graph::check_cycles(cx, &services);
     let acme = overlay.acme.or(extension.acme).unwrap_or(true);
     let mut secrets = RouteSecrets::new(&input.secrets, &input.configs);
@@ -117,7 +115,7 @@ pub(crate) fn compile_documents(
     probe_host::fill_in(&input.cluster, &mut spec);
     project_data::resolve(cx, input, &keys, &mut spec, &services);
     pins.apply(cx, input, &drafts, &mut spec);
-    follow_image::check(cx, input, &spec, &services);
+    follow_image::check(cx, &spec, &services);
     let RouteSecrets { needed_secrets, needed_configs, .. } = secrets;
     let builds = builds_of(&services);
     let privileged = check_admission(cx, input, &spec, &services);
@@ -157,15 +155,14 @@ fn complete_draft(
     objects: &secrets_configs::Declared,
     draft: &mut Draft,
 ) {
-    job::check(cx, input, draft);
-    schedule::check(cx, input, draft);
+    job::check(cx, draft);
+    schedule::check(cx, draft);
     if draft.container.image.is_empty() {
         draft.container.image = format!("{name}-{}", draft.name).to_ascii_lowercase();
     }
     // Keyed by target, so that the last of several files with the same target wins.
     let mut files = BTreeMap::new();
     for reference in &draft.objects {
-        input.cluster.require_level(cx, &reference.location, "a secret or config of a service");
         let file = objects.mount(cx, input, &draft.name, reference);
         files.extend(file.map(|file| (file.target.clone(), file)));
     }

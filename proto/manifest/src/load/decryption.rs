@@ -98,7 +98,7 @@ pub(super) fn read_setting(
     setting
 }
 
-/// Removes the setting, which an older daemon would reject.
+/// Removes the setting, which only the client reads.
 pub(super) fn remove_setting(compose: &mut Node, overlay: Option<&mut Node>) {
     if let Some(overlay) = overlay {
         overlay.remove(KEY);

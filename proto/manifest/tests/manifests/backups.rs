@@ -1,22 +1,22 @@
-//! The defaults, precedence, warnings and feature level of `backup`, `capture` and `max_pause`.
+//! The defaults, precedence and warnings of `backup`, `capture` and `max_pause`.
 
 use crate::support::{PROJECT, compile_loaded, compile_text, load_project};
 use jaco_manifest::{ClusterContext, MemFiles, Outcome};
+use jaco_model::Millis;
 use jaco_model::spec::{BackupSpec, Capture, Dump, Retention, ServiceSpec};
-use jaco_model::{ErrorCode, Millis, level};
 use std::collections::BTreeSet;
 
 const VOLUMES: &str = "volumes: {data: {}, nfs: {driver_opts: {type: nfs, device: ':/a'}}}";
 
 /// Compiles the service `shop/db` with these mounts and this content of `x-jaco`.
-fn compile(mounts: &str, keys: &str, level: u32) -> Outcome {
+fn compile(mounts: &str, keys: &str) -> Outcome {
     let db = format!("db: {{image: x, volumes: [{mounts}], x-jaco: {{{keys}}}}}");
     let compose = format!("name: shop\nservices: {{{db}}}\n{VOLUMES}");
-    compile_text(&compose, ClusterContext { level, ..ClusterContext::default() })
+    compile_text(&compose, ClusterContext::default())
 }
 
 fn db(mounts: &str, keys: &str) -> ServiceSpec {
-    let Outcome { spec, problems, .. } = compile(mounts, keys, level::NEWEST);
+    let Outcome { spec, problems, .. } = compile(mounts, keys);
     assert_eq!((problems.errors, problems.warnings), (vec![], vec![]), "{keys}");
     spec.unwrap().services["db"].clone()
 }
@@ -173,7 +173,7 @@ fn settings_without_effect_and_omitted_storage_draw_a_warning() {
         ("/a", &format!("{dump}, exclude: a}}"), "ignored: the backup has only the dump"),
         ("/a, nfs:/b", "backup: {to: t}", "omits /b: that storage does not belong to a node"),
     ] {
-        let warnings = compile(mounts, keys, level::NEWEST).problems.warnings;
+        let warnings = compile(mounts, keys).problems.warnings;
         assert_eq!(
             Vec::from_iter(warnings.iter().map(|warning| &warning.message)),
             [expected],
@@ -208,13 +208,4 @@ fn the_overlay_replaces_backup_as_a_whole() {
     let ServiceSpec { backup, capture, .. } = spec.services["db"].clone();
     assert_eq!(backup.map(|backup| (backup.to, backup.before)), Some(("b".to_owned(), None)));
     assert_eq!(capture, Some(Capture::Stop { max_pause: Millis::secs(60) }));
-}
-
-#[test]
-fn the_keys_need_their_feature_level() {
-    for keys in ["backup: {to: t}", "capture: live", "max_pause: 1s"] {
-        let errors = compile("/a", keys, level::VOLUME_BACKUPS - 1).problems.errors;
-        let codes: Vec<_> = errors.iter().map(|error| error.code).collect();
-        assert_eq!(codes, [ErrorCode::VersionSkew], "{keys}");
-    }
 }

@@ -8,7 +8,7 @@ fn builds_are_planned_after_their_bases() {
     for case in Case::all("builds") {
         let files = case.files();
         let mut loaded = load_project(&files).unwrap();
-        loaded.keep_disabled(jaco_model::level::NEWEST);
+        loaded.keep_disabled();
         let input = Input::new(&loaded.compose, loaded.problems.files.clone());
         let outcome = compile(&Input { name: Some("shop"), ..input });
         assert_eq!(outcome.problems.errors, [], "{}", case.name());

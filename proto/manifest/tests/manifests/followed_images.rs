@@ -1,13 +1,13 @@
-//! The forms, defaults, refusals and feature level of `follow_image`.
+//! The forms, defaults and refusals of `follow_image`.
 
 use crate::support::compile_text;
 use jaco_manifest::{ClusterContext, Outcome};
+use jaco_model::ErrorCode;
 use jaco_model::spec::{FollowImage, ServiceSpec};
-use jaco_model::{ErrorCode, level};
 
-fn compile_at(services: &str, level: u32) -> Outcome {
+fn compile(services: &str) -> Outcome {
     let compose = format!("name: shop\nvolumes: {{data: {{}}}}\nservices: {{{services}}}");
-    compile_text(&compose, ClusterContext { level, ..ClusterContext::default() })
+    compile_text(&compose, ClusterContext::default())
 }
 
 fn following(name: &str, keys: &str, value: &str) -> String {
@@ -15,7 +15,7 @@ fn following(name: &str, keys: &str, value: &str) -> String {
 }
 
 fn service(name: &str, image: &str, value: &str) -> ServiceSpec {
-    let outcome = compile_at(&following(name, &format!("image: '{image}'"), value), level::NEWEST);
+    let outcome = compile(&following(name, &format!("image: '{image}'"), value));
     assert_eq!(outcome.problems.errors, [], "{value}");
     outcome.spec.unwrap().services[name].clone()
 }
@@ -25,7 +25,7 @@ fn setting(value: &str) -> FollowImage {
 }
 
 fn assert_refused(services: &str, expected: &str) {
-    let errors = compile_at(services, level::NEWEST).problems.errors;
+    let errors = compile(services).problems.errors;
     assert_eq!(errors.len(), 1, "{services}: {errors:?}");
     assert_eq!(errors[0].code, ErrorCode::ValidationFailed, "{errors:?}");
     assert!(errors[0].path.contains("follow_image"), "{errors:?}");
@@ -77,7 +77,7 @@ fn the_other_services_with_the_reference_must_fit() {
     }
     assert_refused(&format!("{web}, job: {{image: app, build: .}}"), "the image of job is built");
     let alike = format!("{web}, {}", following("worker", "image: app", "true"));
-    assert_eq!(compile_at(&alike, level::NEWEST).problems.errors, []);
+    assert_eq!(compile(&alike).problems.errors, []);
 }
 
 #[test]
@@ -88,14 +88,8 @@ fn updates_of_latest_on_data_get_a_warning() {
         ("image: 'postgres:17', volumes: ['data:/data']", "true", false),
         ("image: postgres", "true", false),
     ] {
-        let warnings = compile_at(&following("db", keys, value), level::NEWEST).problems.warnings;
+        let warnings = compile(&following("db", keys, value)).problems.warnings;
         let has_warning = warnings.iter().any(|warning| warning.message.contains("major version"));
         assert_eq!(has_warning, is_warned, "{keys}, {value}");
     }
-}
-
-#[test]
-fn an_older_cluster_refuses_the_key() {
-    let errors = compile_at(&following("web", "image: app", "true"), 6).problems.errors;
-    assert_eq!(Vec::from_iter(errors.iter().map(|error| error.code)), [ErrorCode::VersionSkew]);
 }

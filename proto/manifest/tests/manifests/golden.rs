@@ -56,7 +56,7 @@ fn good(case: &Case) -> Outcome {
     let mut loaded = load_project(&files).unwrap_or_else(|problems| {
         panic!("{}:\n{}", case.name(), describe(&problems, &[]));
     });
-    loaded.keep_disabled(jaco_model::level::NEWEST);
+    loaded.keep_disabled();
     let outcome = compile_loaded(&loaded, &files);
     let read = |node| parse_document(&emit(node), "sent").unwrap();
     let (compose, overlay) = (read(&loaded.compose), loaded.overlay.as_ref().map(read));

@@ -1,13 +1,8 @@
-//! The attempts of jobs, their feature level, and the services of disabled profiles.
+//! The attempts of jobs, and the services of disabled profiles.
 
 use crate::support::{PROJECT, compile_for, compile_text, load_project};
 use jaco_manifest::{ClusterContext, MemFiles, Outcome};
 use jaco_model::spec::RestartCondition::{None as Never, OnFailure};
-use jaco_model::{ErrorCode, level};
-
-fn at(level: u32) -> ClusterContext<'static> {
-    ClusterContext { level, ..ClusterContext::default() }
-}
 
 #[test]
 fn a_job_has_the_restarts_of_its_attempts() {
@@ -27,30 +22,15 @@ fn a_job_has_the_restarts_of_its_attempts() {
         ("x-jaco: {job: {max_attempts: 4}}, restart: 'no'", (OnFailure, Some(3))),
     ] {
         let compose = format!("services: {{a: {{image: x, {keys}}}}}");
-        let spec = compile_text(&compose, at(level::JOBS)).spec.unwrap();
+        let spec = compile_text(&compose, ClusterContext::default()).spec.unwrap();
         let service = &spec.services["a"];
         assert_eq!((service.restart.condition, service.restart.max_attempts), expected, "{keys}");
         assert!(service.job.is_some(), "{keys}");
     }
 }
 
-#[test]
-fn jobs_and_schedules_need_their_feature_level() {
-    for keys in [
-        "deploy: {mode: global-job}",
-        "x-jaco: {job: {}}",
-        "x-jaco: {schedule: '@daily'}",
-        "x-jaco: {cron: [{name: n, schedule: '@daily', command: c}]}",
-    ] {
-        let compose = format!("services: {{a: {{image: x, {keys}}}}}");
-        let errors = compile_text(&compose, at(level::JOBS - 1)).problems.errors;
-        let codes: Vec<_> = errors.iter().map(|error| error.code).collect();
-        assert_eq!(codes, [ErrorCode::VersionSkew], "{keys}");
-    }
-}
-
 /// Compiles an enabled service `web`, and the disabled services `other` and `tool` with `keys`.
-fn with_disabled(keys: &str, keeps: bool, level: u32) -> Outcome {
+fn with_disabled(keys: &str, keeps: bool) -> Outcome {
     let compose = format!(
         "services:
            web:
@@ -71,9 +51,9 @@ fn with_disabled(keys: &str, keeps: bool, level: u32) -> Outcome {
     }
     let mut loaded = load_project(&files).expect("the document loads");
     if keeps {
-        loaded.keep_disabled(level::JOBS);
+        loaded.keep_disabled();
     }
-    compile_for(&loaded, &files, at(level))
+    compile_for(&loaded, &files, ClusterContext::default())
 }
 
 #[test]
@@ -86,15 +66,15 @@ services:
     let mut files = MemFiles::default();
     files.add(format!("{PROJECT}/compose.yaml"), compose);
     let mut loaded = load_project(&files).expect("the document loads");
-    loaded.keep_disabled(level::JOBS);
-    let spec = compile_for(&loaded, &files, at(level::JOBS)).spec.expect("it compiles");
+    loaded.keep_disabled();
+    let spec = compile_for(&loaded, &files, ClusterContext::default()).spec.expect("it compiles");
     assert!(loaded.clear_unstored(&spec));
     let sent = jaco_manifest::emit(&loaded.compose);
     assert!(
         sent.contains("shared") && sent.contains("root") && !sent.contains("private"),
         "{sent}"
     );
-    assert_eq!(compile_for(&loaded, &files, at(level::JOBS)).spec, Some(spec));
+    assert_eq!(compile_for(&loaded, &files, ClusterContext::default()).spec, Some(spec));
 }
 
 #[test]
@@ -119,7 +99,7 @@ fn a_disabled_service_is_stored_if_it_can_run_and_changes_nothing_else() {
         ("volumes: ['theirs:/t']", false),
         ("secrets: [own]", false),
     ] {
-        let mut outcome = with_disabled(keys, true, level::JOBS);
+        let mut outcome = with_disabled(keys, true);
         let spec = outcome.spec.as_mut().unwrap();
         let tool = spec.disabled.get("tool");
         assert_eq!(tool.is_some(), is_stored, "{keys}");
@@ -133,15 +113,9 @@ fn a_disabled_service_is_stored_if_it_can_run_and_changes_nothing_else() {
             "{keys}"
         );
         spec.remove_disabled("tool");
-        let without = with_disabled(keys, false, level::JOBS);
+        let without = with_disabled(keys, false);
         assert_eq!(outcome, Outcome { fields: outcome.fields.clone(), ..without }, "{keys}");
     }
-}
-
-#[test]
-fn an_older_cluster_stores_no_disabled_service() {
-    let spec = with_disabled("user: me", true, level::JOBS - 1).spec.unwrap();
-    assert!(spec.disabled.is_empty());
 }
 
 #[test]
@@ -153,8 +127,8 @@ fn a_disabled_service_with_the_build_of_an_enabled_one_gets_its_image() {
     let mut files = MemFiles::default();
     files.add(format!("{PROJECT}/compose.yaml"), compose);
     let mut loaded = load_project(&files).expect("the document loads");
-    loaded.keep_disabled(level::JOBS);
-    let spec = compile_for(&loaded, &files, at(level::JOBS)).spec.unwrap();
+    loaded.keep_disabled();
+    let spec = compile_for(&loaded, &files, ClusterContext::default()).spec.unwrap();
     let images = spec
         .disabled
         .values()

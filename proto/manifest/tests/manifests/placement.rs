@@ -1,7 +1,6 @@
 //! Tests of constraints, of networks named by `network_mode`, and of JACO's own ports.
 
 use jaco_manifest::{ClusterContext, Input, Outcome, compile, parse_document};
-use jaco_model::level;
 
 fn outcome(service: &str, cluster: ClusterContext<'_>) -> Outcome {
     let text = format!(
@@ -16,16 +15,15 @@ fn outcome(service: &str, cluster: ClusterContext<'_>) -> Outcome {
 fn constraints_ignore_the_case_of_values_but_not_of_label_names() {
     let mut node = jaco_fixtures::node("n1", "node-1", 1);
     node.labels.insert("db".into(), "true".into());
-    for (constraint, level, is_admitted) in [
-        ("node.labels.db != True", level::NEWEST, false),
-        ("node.labels.db == TRUE", level::NEWEST, true),
-        ("node.labels.DB == true", level::NEWEST, false),
-        ("node.hostname == Node-1", level::NEWEST, true),
-        ("node.labels.db != True", level::CASELESS_CONSTRAINTS - 1, true),
+    for (constraint, is_admitted) in [
+        ("node.labels.db != True", false),
+        ("node.labels.db == TRUE", true),
+        ("node.labels.DB == true", false),
+        ("node.hostname == Node-1", true),
     ] {
         for key in ["deploy: {placement: {constraints: ['@']}}", "x-jaco: {constraints: ['@']}"] {
-            let cluster = ClusterContext { level, ..ClusterContext::default() };
-            let spec = outcome(&key.replace('@', constraint), cluster).spec.unwrap();
+            let spec =
+                outcome(&key.replace('@', constraint), ClusterContext::default()).spec.unwrap();
             assert_eq!(spec.services["app"].placement.admits(&node), is_admitted, "{constraint}");
         }
     }
@@ -34,17 +32,14 @@ fn constraints_ignore_the_case_of_values_but_not_of_label_names() {
 #[test]
 fn a_node_is_found_by_the_name_of_its_host() {
     let node = jaco_fixtures::node("n1", "web01", 1);
-    let older = level::QUALIFIED_HOSTNAMES - 1;
-    for (keys, level, is_admitted) in [
-        ("constraints: [node.hostname == Web01.example.com]", level::NEWEST, true),
-        ("constraints: [node.hostname != web01.example.com]", level::NEWEST, false),
-        ("constraints: [node.hostname == web02.example.com]", level::NEWEST, false),
-        ("placement: hosts, hosts: [WEB01]", level::NEWEST, true),
-        ("placement: hosts, hosts: [web01.example.com]", level::NEWEST, true),
-        ("constraints: [node.hostname == web01.example.com]", older, false),
+    for (keys, is_admitted) in [
+        ("constraints: [node.hostname == Web01.example.com]", true),
+        ("constraints: [node.hostname != web01.example.com]", false),
+        ("constraints: [node.hostname == web02.example.com]", false),
+        ("placement: hosts, hosts: [WEB01]", true),
+        ("placement: hosts, hosts: [web01.example.com]", true),
     ] {
-        let cluster = ClusterContext { level, ..ClusterContext::default() };
-        let spec = outcome(&format!("x-jaco: {{{keys}}}"), cluster).spec.unwrap();
+        let spec = outcome(&format!("x-jaco: {{{keys}}}"), ClusterContext::default()).spec.unwrap();
         assert_eq!(spec.services["app"].placement.admits(&node), is_admitted, "{keys}");
     }
     let notices = |host: &str| {

@@ -2,9 +2,9 @@
 
 use crate::support::{PROJECT, compile_loaded, compile_text, load_project, on_first, two_nodes};
 use jaco_manifest::{ClusterContext, MemFiles, Outcome, Problem};
+use jaco_model::ErrorCode;
 use jaco_model::data::project_members;
 use jaco_model::spec::{DeploymentSpec, Failover, UpdateOrder};
-use jaco_model::{ErrorCode, level};
 use std::collections::BTreeSet;
 
 const BOTH: &str = "standby: auto, backup: {to: offsite, exclude: '*.tmp'}";
@@ -248,13 +248,8 @@ fn a_new_path_begins_beside_the_data_unless_the_checkout_has_files_in_it() {
 }
 
 #[test]
-fn the_new_keys_need_their_level() {
+fn the_standby_of_a_service_takes_patterns_to_exclude() {
     let excluding = "volumes: ['files:/files'], x-jaco: {standby: {exclude: '*.log'}}";
-    for (keys, web) in [("standby: auto", ""), ("backup: {to: a}", ""), ("", excluding)] {
-        let cluster =
-            ClusterContext { level: level::PROJECT_DATA - 1, ..ClusterContext::default() };
-        assert_eq!(compile_in(keys, web, cluster).problems.errors[0].code, ErrorCode::VersionSkew);
-    }
     let spec = valid(compile("", excluding));
     assert_eq!(spec.services["web"].standby.as_ref().unwrap().exclude, ["*.log"]);
 }

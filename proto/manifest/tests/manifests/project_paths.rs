@@ -87,8 +87,6 @@ fn data_never_moves_to_an_empty_place() {
             ClusterContext { volumes: ["data".into()].into(), ..on("a", "/srv/p") },
             "volume data",
         ),
-        ("./data:/a", ClusterContext { level: 1, ..on("a", "/srv/p") }, "volume data"),
-        ("./conf:/a", ClusterContext { level: 1, ..on("a", "/srv/p") }, "version_skew"),
         (
             "./conf:/a:ro",
             ClusterContext {
@@ -105,9 +103,17 @@ fn data_never_moves_to_an_empty_place() {
 }
 
 #[test]
-fn a_higher_feature_level_replaces_no_container() {
+fn the_mounts_of_a_revision_from_level_1_replace_no_container() {
     let volumes = "/srv/media:/m, ./data:/d, ./empty:/e:ro, /anonymous";
-    let old = compile(volumes, ClusterContext { level: 1, ..on("a", "/srv/p") }).spec.unwrap();
+    // Such a revision has volumes for its empty project paths, and creates no host path.
+    let with_volumes =
+        ClusterContext { volumes: ["data".into(), "empty".into()].into(), ..on("a", "/srv/p") };
+    let mut old = compile(volumes, with_volumes).spec.unwrap();
+    for mount in old.services.values_mut().flat_map(|service| &mut service.container.mounts) {
+        if let MountKind::Bind { create_host_path, .. } = &mut mount.kind {
+            *create_host_path = false;
+        }
+    }
     let cluster = ClusterContext {
         current: Some(&old),
         volumes: old.volumes.keys().cloned().collect(),

@@ -1,9 +1,9 @@
-//! The forms, defaults, bounds, refusals and feature level of `standby`.
+//! The forms, defaults, bounds and refusals of `standby`.
 
 use crate::support::compile_text;
 use jaco_manifest::{ClusterContext, Outcome};
 use jaco_model::spec::{Capture, Failover, ServiceSpec, StandbySpec};
-use jaco_model::{ErrorCode, Millis, NodeName, level};
+use jaco_model::{Millis, NodeName};
 
 const VOLUMES: &str = "
 volumes:
@@ -14,9 +14,9 @@ volumes:
   cache: {x-jaco: {on_node_loss: recreate}}
 ";
 
-fn compile_at(services: &str, level: u32) -> Outcome {
+fn compile(services: &str) -> Outcome {
     let compose = format!("name: shop\nservices: {{{services}}}{VOLUMES}");
-    compile_text(&compose, ClusterContext { level, ..ClusterContext::default() })
+    compile_text(&compose, ClusterContext::default())
 }
 
 fn db_with(mounts: &str, keys: &str) -> String {
@@ -24,14 +24,14 @@ fn db_with(mounts: &str, keys: &str) -> String {
 }
 
 fn db(keys: &str) -> ServiceSpec {
-    let Outcome { spec, problems, .. } = compile_at(&db_with("data:/data", keys), level::NEWEST);
+    let Outcome { spec, problems, .. } = compile(&db_with("data:/data", keys));
     assert_eq!((problems.errors, problems.warnings), (vec![], vec![]), "{keys}");
     spec.expect("no errors").services["db"].clone()
 }
 
 /// Returns the messages of the errors at the keys `standby` and `capture`.
 fn errors(services: &str) -> String {
-    let mut found = compile_at(services, level::NEWEST).problems.errors;
+    let mut found = compile(services).problems.errors;
     found.retain(|error| error.path.contains("standby") || error.path.contains("capture"));
     found.into_iter().map(|error| error.message).collect()
 }
@@ -135,21 +135,14 @@ fn the_data_must_be_in_one_place_and_have_one_standby() {
 #[test]
 fn capture_applies_to_a_standby_without_a_backup() {
     assert!(db("standby: {every: 6h}, capture: stop").capture.is_some());
-    let live = compile_at(&db_with("data:/data", "standby: auto, capture: live"), level::NEWEST);
+    let live = compile(&db_with("data:/data", "standby: auto, capture: live"));
     assert_eq!(live.problems.warnings.len(), 1);
     assert!(live.problems.warnings[0].message.starts_with("with capture: live"));
 }
 
 #[test]
-fn an_older_cluster_refuses_the_key() {
-    let outcome = compile_at(&db_with("data:/data", "standby: auto"), level::STANDBYS - 1);
-    let codes = Vec::from_iter(outcome.problems.errors.iter().map(|error| error.code));
-    assert_eq!(codes, [ErrorCode::VersionSkew]);
-}
-
-#[test]
 fn a_wait_without_failover_is_told_that_nothing_waits() {
-    let outcome = compile_at(&db_with("data:/data", "standby: {after: 1m}"), level::NEWEST);
+    let outcome = compile(&db_with("data:/data", "standby: {after: 1m}"));
     let warnings = Vec::from_iter(outcome.problems.warnings.iter().map(|found| &found.message));
     assert_eq!(warnings, ["ignored: failover is manual by default; add failover: auto"]);
 }
@@ -167,7 +160,7 @@ fn sync_waits_three_seconds_or_not_at_all() {
 fn project_errors(services: &str) -> String {
     let compose =
         format!("name: shop\nx-jaco: {{standby: sync}}\nservices: {{{services}}}{VOLUMES}");
-    let cluster = ClusterContext { level: level::NEWEST, ..ClusterContext::default() };
+    let cluster = ClusterContext::default();
     compile_text(&compose, cluster).problems.errors.into_iter().map(|error| error.message).collect()
 }
 
@@ -195,13 +188,4 @@ fn capture_by_postgres_is_refused_beside_another_writer() {
     assert_eq!(errors(&beside(own, "data:/data:ro")), "");
     assert!(project_errors(&beside("capture: postgres", "common:/up")).contains(expected));
     assert_eq!(project_errors(&beside("capture: postgres", "")), "");
-}
-
-#[test]
-fn a_cluster_that_has_only_auto_refuses_sync() {
-    for keys in ["standby: sync", "standby: auto, capture: postgres"] {
-        let outcome = compile_at(&db_with("data:/data", keys), level::SYNC - 1);
-        let codes = Vec::from_iter(outcome.problems.errors.iter().map(|error| error.code));
-        assert_eq!(codes, [ErrorCode::VersionSkew], "{keys}");
-    }
 }

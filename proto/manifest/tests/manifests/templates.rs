@@ -2,7 +2,6 @@
 
 use crate::support::{compile_text, on_first, two_nodes};
 use jaco_manifest::{ClusterContext, Outcome};
-use jaco_model::ErrorCode;
 use jaco_model::entity::Slot;
 use jaco_model::template::Task;
 
@@ -89,18 +88,14 @@ fn other_templates_are_rejected_with_their_line() {
 }
 
 #[test]
-fn a_deployed_literal_path_stays_and_a_new_one_needs_the_level() {
+fn a_deployed_literal_path_stays_until_a_rebind() {
     let (nodes, service) = (two_nodes(), "volumes: ['/srv/{{.Task.Slot}}:/d']");
-    let at = |level| ClusterContext { level, ..on_first(&nodes) };
-    assert_eq!(compile(service, "", at(5)).problems.errors[0].code, ErrorCode::VersionSkew);
-    let new = compile(service, "", at(6)).spec.unwrap();
+    let new = compile(service, "", on_first(&nodes)).spec.unwrap();
     let mut old = new.clone();
     old.services.values_mut().for_each(|service| service.container.expands_mounts = false);
-    for level in [5, 6] {
-        let outcome = compile(service, "", ClusterContext { current: Some(&old), ..at(level) });
-        assert!(outcome.problems.warnings[0].message.contains("stays literal"));
-        assert_eq!(outcome.spec.as_ref(), Some(&old));
-    }
-    let rebound = ClusterContext { current: Some(&old), rebinds: true, ..at(6) };
+    let outcome = compile(service, "", ClusterContext { current: Some(&old), ..on_first(&nodes) });
+    assert!(outcome.problems.warnings[0].message.contains("stays literal"));
+    assert_eq!(outcome.spec.as_ref(), Some(&old));
+    let rebound = ClusterContext { current: Some(&old), rebinds: true, ..on_first(&nodes) };
     assert_eq!(compile(service, "", rebound).spec, Some(new));
 }

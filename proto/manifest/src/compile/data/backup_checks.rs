@@ -6,36 +6,28 @@ use super::backup::Backup;
 use super::capture::Tar;
 use super::{exclude, postgres_checks};
 use crate::Reason;
-use crate::compile::Input;
 use crate::compile::decode::context::{Context, Location, Spanned};
 use crate::compile::deploy::service::Draft;
 use crate::compile::deploy::service_index::Services;
 use jaco_model::data::{self, DataUse, Declaration, Storage, declared_data, rivals_of_backup};
 use jaco_model::entity::Slot;
-use jaco_model::level;
 use jaco_model::spec::{DeploymentSpec, Mount, MountKind, ServiceSpec};
 use jaco_model::template::Task;
 use std::path::Path;
 
 /// Reports the keys that cannot work. A service without data gets backups of only its dump.
-pub(crate) fn check(
-    cx: &mut Context,
-    input: &Input<'_>,
-    spec: &mut DeploymentSpec,
-    services: &Services<'_>,
-) {
+pub(crate) fn check(cx: &mut Context, spec: &mut DeploymentSpec, services: &Services<'_>) {
     if services.iter().all(|draft| first_key(draft).is_none()) {
         return;
     }
     let groups = data::groups(spec);
     for members in &groups {
-        postgres_checks::check_capture(cx, input, spec, members, services);
+        postgres_checks::check_capture(cx, spec, members, services);
     }
     let mut without_data = Vec::new();
     for draft in services.iter() {
         let Some(location) = first_key(draft) else { continue };
         let Some(service) = spec.services.get(&draft.name) else { continue };
-        input.cluster.require(cx, location, "a backup of volumes", level::VOLUME_BACKUPS);
         let Some(members) = groups.iter().find(|group| has_member(group, service)) else {
             continue;
         };

@@ -2,16 +2,14 @@
 
 use super::backup::Backup;
 use crate::Reason;
-use crate::compile::Input;
 use crate::compile::decode::context::{Context, Location};
 use crate::compile::deploy::service_index::Services;
+use jaco_model::data;
 use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec};
-use jaco_model::{data, level};
 
 /// Judges the finished `spec`, because a service may have the key from `project`.
 pub(super) fn check(
     cx: &mut Context,
-    input: &Input<'_>,
     spec: &DeploymentSpec,
     project: Option<&Backup>,
     services: &Services<'_>,
@@ -22,7 +20,7 @@ pub(super) fn check(
     };
     if let Some((key, backup)) = project_key.zip(spec.project_backup()) {
         let members = Vec::from_iter(spec.services.values().filter(is_member));
-        check_group(cx, input, key, backup, &members);
+        check_group(cx, key, backup, &members);
     }
     for linked in data::groups(spec) {
         for owner in linked.iter().copied().filter(|service| !is_member(service)) {
@@ -32,20 +30,13 @@ pub(super) fn check(
             };
             let own = services.enabled(&owner.name).and_then(|draft| draft.options.backup.as_ref());
             if let Some(key) = own.and_then(|own| own.value.location_of_every()).or(project_key) {
-                check_group(cx, input, key, backup, &linked);
+                check_group(cx, key, backup, &linked);
             }
         }
     }
 }
 
-fn check_group(
-    cx: &mut Context,
-    input: &Input<'_>,
-    key: &Location,
-    backup: &BackupSpec,
-    services: &[&ServiceSpec],
-) {
-    input.cluster.require(cx, key, "backup.every", level::FREQUENT_BACKUPS);
+fn check_group(cx: &mut Context, key: &Location, backup: &BackupSpec, services: &[&ServiceSpec]) {
     if !backup.files {
         let message = "frequent backups have files and no dump, but this backup has only a dump; \
                        remove every, and use schedule for more dumps";

@@ -3,17 +3,14 @@
 //! Only the node can tell whether a service runs PostgreSQL.
 
 use crate::Reason;
-use crate::compile::Input;
 use crate::compile::decode::context::{Context, Spanned};
 use crate::compile::deploy::service_index::Services;
 use jaco_model::data::declared_data;
-use jaco_model::level;
 use jaco_model::spec::{Capture, DeploymentSpec, Isolation, ServiceSpec, StandbySpec};
 
 /// Rejects the keys with which no commit could wait for the standby.
 pub(super) fn check_sync(
     cx: &mut Context,
-    input: &Input<'_>,
     spec: &DeploymentSpec,
     members: &[&ServiceSpec],
     standby: &Spanned<StandbySpec>,
@@ -21,7 +18,6 @@ pub(super) fn check_sync(
     if !standby.value.is_sync() {
         return;
     }
-    input.cluster.require(cx, &standby.location, "standby: sync", level::SYNC);
     let mut conflicts = Vec::new();
     if !standby.value.log {
         conflicts.push("log: false".to_owned());
@@ -68,7 +64,6 @@ fn unfit_namespaces(service: &ServiceSpec) -> Vec<String> {
 /// Rejects a `capture: postgres` that no WAL receiver could serve, or whose backup would not be one instant.
 pub(super) fn check_capture(
     cx: &mut Context,
-    input: &Input<'_>,
     spec: &DeploymentSpec,
     members: &[&ServiceSpec],
     services: &Services<'_>,
@@ -78,7 +73,6 @@ pub(super) fn check_capture(
         let Some(location) = draft.and_then(|draft| draft.options.capture.location()) else {
             continue;
         };
-        input.cluster.require(cx, location, "capture: postgres", level::SYNC);
         if server.container.security.pid == Isolation::Host {
             let message = "capture: postgres cannot work with pid: host; remove one of them";
             cx.fail(location, Reason::Conflict, message);

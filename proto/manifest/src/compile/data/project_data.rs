@@ -21,10 +21,10 @@ use crate::Reason;
 use crate::compile::Input;
 use crate::compile::decode::context::{Context, Fields, Location, Spanned};
 use crate::compile::deploy::service_index::Services;
+use jaco_model::ServiceName;
 use jaco_model::data::{self, declared_parts};
 use jaco_model::entity::GroupKey;
 use jaco_model::spec::{BackupSpec, DeploymentSpec, ProjectData, ServiceSpec, StandbySpec};
-use jaco_model::{ServiceName, level};
 use obstacle::Obstacle;
 use std::collections::BTreeSet;
 
@@ -79,27 +79,23 @@ pub(crate) fn resolve(
         for location in services.iter().filter_map(|draft| draft.options.separate.as_ref()) {
             cx.warn(location, "ignored: the project has no top-level standby or backup");
         }
-        check_own_keys(cx, input, spec, services);
-        return frequent_checks::check(cx, input, spec, None, services);
+        check_own_keys(cx, spec, services);
+        return frequent_checks::check(cx, spec, None, services);
     };
-    input.cluster.require(cx, location, "a standby or backup of a project", level::PROJECT_DATA);
 
     let division = Division::of(cx, input, keys, spec, services);
     shared_volumes::share(spec, &division.shared_volumes);
     let members = services.filtered(|name| !division.separate.contains(name));
-    member_checks::check(cx, input, keys, spec, &members);
+    member_checks::check(cx, keys, spec, &members);
     let project = keys.backup.as_ref();
     let backup = project.map(|backup| hand_down(&backup.value, &division, spec, services));
-    check_own_keys(cx, input, spec, &services.filtered(|name| division.separate.contains(name)));
+    check_own_keys(cx, spec, &services.filtered(|name| division.separate.contains(name)));
 
     let standby = keys.standby.as_ref().map(|standby| standby.value.clone());
-    let Division { separate, mut kept_out, .. } = division;
-    if input.cluster.level < level::OBSERVED_BINDS {
-        kept_out.clear();
-    }
+    let Division { separate, kept_out, .. } = division;
     spec.project_data = Some(Box::new(ProjectData { standby, backup, separate, kept_out }));
     shared_patterns::hand_over(cx, spec, &members);
-    frequent_checks::check(cx, input, spec, project.map(|backup| &backup.value), services);
+    frequent_checks::check(cx, spec, project.map(|backup| &backup.value), services);
 }
 
 /// The effect of the project's keys on its services.
@@ -198,12 +194,7 @@ fn hand_down(
 }
 
 /// Checks the keys of services that are in no project's group.
-fn check_own_keys(
-    cx: &mut Context,
-    input: &Input<'_>,
-    spec: &mut DeploymentSpec,
-    services: &Services<'_>,
-) {
+fn check_own_keys(cx: &mut Context, spec: &mut DeploymentSpec, services: &Services<'_>) {
     for draft in services.iter() {
         let Some(own) = &draft.options.backup else { continue };
         let resolved = spec.services.get(&draft.name).and_then(|service| service.backup.as_ref());
@@ -211,6 +202,6 @@ fn check_own_keys(
             cx.fail(&own.location, Reason::Required, "to is required");
         }
     }
-    backup_checks::check(cx, input, spec, services);
-    standby_checks::check(cx, input, spec, services);
+    backup_checks::check(cx, spec, services);
+    standby_checks::check(cx, spec, services);
 }

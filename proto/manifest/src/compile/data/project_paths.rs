@@ -361,7 +361,6 @@ impl ProjectPaths<'_> {
         path: &str,
         treatment: &Treatment,
     ) -> Option<FileMount> {
-        let cluster = &self.input.cluster;
         let kind = self.kind(path);
         let has_file_info = self.input.path_kind.is_some();
         let is_bound_elsewhere = matches!(treatment, Treatment::InPlace) && self.may_lack(path);
@@ -390,18 +389,11 @@ impl ProjectPaths<'_> {
                 );
                 cx.warn(location, message);
             }
-            Treatment::Rejected(message) => {
-                if cluster.require_level(cx, location, "mounting a project file") {
-                    fail(cx, location, message.clone());
-                }
-            }
-            _ if has_file_info && cluster.has_compose_level() => {
+            Treatment::Rejected(message) => fail(cx, location, message.clone()),
+            _ if has_file_info => {
                 return Some(upload(cx, self.input, location, draft, path, treatment));
             }
-            _ if matches!(kind, PathKind::Missing | PathKind::EmptyDir) => {
-                to_volume(cx, location, draft, path);
-            }
-            _ => _ = cluster.require_level(cx, location, "mounting a project file"),
+            _ => to_volume(cx, location, draft, path),
         }
         None
     }

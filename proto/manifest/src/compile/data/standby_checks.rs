@@ -5,20 +5,13 @@
 use super::backup_checks::saved_targets;
 use super::{exclude, postgres_checks};
 use crate::Reason;
-use crate::compile::Input;
 use crate::compile::decode::context::{Context, Location, Spanned};
 use crate::compile::deploy::service_index::Services;
 use jaco_model::data::{self, CopyObstacle, DataUse, Declaration, declared_data};
-use jaco_model::level;
 use jaco_model::spec::{Capture, DeploymentSpec, ServiceMode, ServiceSpec, StandbySpec};
 
 /// Reports each standby that cannot work.
-pub(crate) fn check(
-    cx: &mut Context,
-    input: &Input<'_>,
-    spec: &DeploymentSpec,
-    services: &Services<'_>,
-) {
+pub(crate) fn check(cx: &mut Context, spec: &DeploymentSpec, services: &Services<'_>) {
     if spec.services.values().all(|service| service.standby.is_none()) {
         return;
     }
@@ -26,7 +19,6 @@ pub(crate) fn check(
         let drafts = members.iter().filter_map(|member| services.enabled(&member.name));
         let mut keys = drafts.filter_map(|draft| Some((draft, draft.options.standby.as_ref()?)));
         let Some((first, standby)) = keys.next() else { continue };
-        input.cluster.require(cx, &standby.location, "a standby", level::STANDBYS);
         for (second, key) in keys {
             let message = format!(
                 "{} shares its data with {}, and one standby covers both; set standby on only one \
@@ -41,10 +33,7 @@ pub(crate) fn check(
         group.check_single_place(cx);
         group.check_recreated_volumes(cx);
         group.check_capture(cx, &standby.value);
-        postgres_checks::check_sync(cx, input, spec, &members, standby);
-        if !standby.value.exclude.is_empty() {
-            input.cluster.require(cx, &standby.location, "standby.exclude", level::PROJECT_DATA);
-        }
+        postgres_checks::check_sync(cx, spec, &members, standby);
         check_patterns(cx, spec, &members, standby);
     }
 }

@@ -35,13 +35,11 @@ pub(crate) fn resolve(
             continue;
         }
         let Some(directory) = cluster.bind_directory() else {
-            if cluster.require_level(cx, location, "a relative device") {
-                let message = format!(
-                    "the device ./{path} is not on a cluster node; {}",
-                    PathObstacle::NoUpload.advice(cluster)
-                );
-                fail(cx, location, message);
-            }
+            let message = format!(
+                "the device ./{path} is not on a cluster node; {}",
+                PathObstacle::NoUpload.advice(cluster)
+            );
+            fail(cx, location, message);
             continue;
         };
         // Only the daemon has the node's name, and the state that excuses a missing path.

@@ -25,8 +25,6 @@ pub(crate) struct Declarations<'a> {
     pub(crate) volumes: &'a BTreeMap<String, VolumeSpec>,
     /// True with a top-level `standby` or `backup`.
     pub(crate) has_project_keys: bool,
-    /// The feature level of the cluster.
-    pub(crate) level: u32,
 }
 
 /// Properties of a service from which several defaults are derived.
@@ -69,8 +67,7 @@ pub(crate) fn resolve(
     let default_limit = default_start_limit(container.healthcheck.as_ref(), probe.as_ref());
     ServiceSpec {
         start_limit: options.start_limit.unwrap_or(default_limit),
-        is_start_limit_fixed: declarations.level >= jaco_model::level::FIXED_START_LIMITS
-            && options.start_limit == Some(default_limit),
+        is_start_limit_fixed: options.start_limit == Some(default_limit),
         drain_timeout: options.drain_timeout.unwrap_or(DRAIN_TIMEOUT),
         restart: restart(draft),
         depends_on: Vec::new(),

@@ -11,7 +11,7 @@ use jaco_model::template::{
     Action, Expression, HOSTNAME, LABEL_PREFIX, PLACEHOLDERS, SLOT, actions, expand, service_value,
     storage_texts,
 };
-use jaco_model::{DeploymentName, ServiceName, level};
+use jaco_model::{DeploymentName, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 
 type Volumes = BTreeMap<String, Spanned<VolumeSpec>>;
@@ -181,7 +181,6 @@ fn literal_texts(cluster: &ClusterContext<'_>) -> BTreeSet<String> {
 
 /// Marks the services whose mounts the node expands.
 pub(crate) fn mark_mounts(
-    cx: &mut Context,
     cluster: &ClusterContext<'_>,
     drafts: &[Draft],
     volumes: &BTreeMap<String, VolumeSpec>,
@@ -193,22 +192,6 @@ pub(crate) fn mark_mounts(
         let texts = storage_texts(spec, volumes);
         spec.container.expands_mounts =
             !texts.is_empty() && !texts.iter().any(|text| literal.contains(text));
-        // Only the daemon has the current revision, and so the texts that stay literal.
-        if spec.container.expands_mounts && !cluster.nodes.is_empty() {
-            cluster.require(cx, &draft.location, "a template in a mount", level::MOUNT_TEMPLATES);
-        }
-    }
-}
-
-/// Requires the level at which every node expands a hostname or volume name.
-fn require_level(cx: &mut Context, cluster: &ClusterContext<'_>, location: &Location, text: &str) {
-    for action in actions(text) {
-        let is_bare = action.text.trim_matches(['{', '}']).trim().starts_with('.')
-            && !action.text.ends_with("-}}");
-        let needed = if is_bare { level::COMPOSE } else { level::MOUNT_TEMPLATES };
-        if !cluster.require(cx, location, "a template", needed) {
-            return;
-        }
     }
 }
 
@@ -216,7 +199,6 @@ fn require_level(cx: &mut Context, cluster: &ClusterContext<'_>, location: &Loca
 /// service.
 pub(crate) fn expand_volume_names(
     cx: &mut Context,
-    cluster: &ClusterContext<'_>,
     deployment: &DeploymentName,
     drafts: &mut [Draft],
     volumes: &mut Volumes,
@@ -224,15 +206,11 @@ pub(crate) fn expand_volume_names(
     let templated: BTreeMap<_, _> =
         volumes.extract_if(.., |_, volume| volume.value.name.contains("{{")).collect();
     for draft in drafts {
-        if let Some(hostname) = &draft.container.hostname {
-            require_level(cx, cluster, &draft.location, hostname);
-        }
         for spanned in &mut draft.mounts {
             let MountKind::Volume { volume: key, .. } = &mut spanned.value.mount.kind else {
                 continue;
             };
             let Some(Spanned { value, location }) = templated.get(key) else { continue };
-            require_level(cx, cluster, location, &value.name);
             let labels = &draft.deploy.labels;
             let name = expand(&value.name, |placeholder| {
                 service_value(deployment, &draft.name, labels, placeholder)

@@ -11,7 +11,6 @@ use crate::compile::deploy::service::{self, Draft};
 use crate::compile::traffic::networks;
 use crate::compile::{Input, pipeline};
 use crate::node::Entry;
-use jaco_model::level;
 use jaco_model::spec::{DeploymentSpec, Mount, MountKind, ServiceSpec, is_free_bind};
 
 /// Maximum number of services, each of which costs one compilation of the manifest.
@@ -19,9 +18,6 @@ const SERVICES_MAX: usize = 32;
 
 /// Adds the disabled services that can run to `spec`.
 pub(crate) fn add(input: &Input<'_>, spec: &mut DeploymentSpec) {
-    if input.cluster.level < level::JOBS {
-        return;
-    }
     let Some(listed) = input.compose.get(DISABLED_KEY) else { return };
     for entry in listed.entries().iter().take(SERVICES_MAX) {
         let Some(service) = compile(input, spec, entry) else { continue };

@@ -1,13 +1,12 @@
 //! Decodes `job`, derives the attempts of a job, and refuses settings that a job cannot have.
 
 use crate::Reason;
-use crate::compile::Input;
 use crate::compile::decode::context::{Context, Fields, Location, Spanned};
 use crate::compile::decode::schema::{Schema, closed, honoured};
 use crate::compile::deploy::deploy_section::default_restart;
 use crate::compile::deploy::service::Draft;
+use jaco_model::Millis;
 use jaco_model::spec::{JobSpec, RestartCondition, RestartPolicy};
-use jaco_model::{Millis, level};
 use std::ops::RangeInclusive;
 
 const JOB: Schema = closed(&[
@@ -95,10 +94,8 @@ pub(crate) fn restart(draft: &Draft, written: Option<RestartPolicy>) -> RestartP
 }
 
 /// Reports the settings that contradict a declared job.
-pub(crate) fn check(cx: &mut Context, input: &Input<'_>, draft: &Draft) {
+pub(crate) fn check(cx: &mut Context, draft: &Draft) {
     let Some(location) = draft.job_at() else { return };
-    let what = if draft.is_scheduled() { "a schedule" } else { "a job" };
-    input.cluster.require(cx, location, what, level::JOBS);
     let name = &draft.name;
     if let Some(port) = draft.ports.iter().find(|port| port.value.published.is_some()) {
         let message = format!("{name} is a job, so it cannot publish a port");

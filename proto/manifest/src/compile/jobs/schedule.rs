@@ -2,13 +2,12 @@
 
 use super::job::DEADLINES;
 use crate::Reason;
-use crate::compile::Input;
 use crate::compile::decode::context::{Context, Fields, Item, Spanned};
 use crate::compile::decode::schema::{Schema, closed, honoured};
 use crate::compile::deploy::service::Draft;
+use jaco_model::Millis;
 use jaco_model::spec::{Concurrency, Schedule};
 use jaco_model::timetable::Timetable;
-use jaco_model::{Millis, level};
 
 const ENTRY: Schema = closed(&[
     honoured("active_deadline"),
@@ -174,7 +173,7 @@ fn entry_name(cx: &mut Context, item: &Item<'_>, earlier: &[Schedule]) -> Option
 }
 
 /// Checks the merged keys against each other and against the service.
-pub(crate) fn check(cx: &mut Context, input: &Input<'_>, draft: &Draft) {
+pub(crate) fn check(cx: &mut Context, draft: &Draft) {
     let schedules = &draft.options.schedules;
     if schedules.own.is_none() && schedules.cron.is_none() {
         let modifiers = [
@@ -187,12 +186,11 @@ pub(crate) fn check(cx: &mut Context, input: &Input<'_>, draft: &Draft) {
         }
         return super::schedule_labels::warn(cx, draft);
     }
-    if let Some(cron) = schedules.cron.as_ref().filter(|cron| !cron.value.is_empty()) {
-        input.cluster.require(cx, &cron.location, "a schedule", level::JOBS);
-        if draft.job_at().is_some() {
-            let message = format!("{} is a job, and cron needs a service that lasts", draft.name);
-            cx.fail(&cron.location, Reason::Conflict, message);
-        }
+    if let Some(cron) = schedules.cron.as_ref().filter(|cron| !cron.value.is_empty())
+        && draft.job_at().is_some()
+    {
+        let message = format!("{} is a job, and cron needs a service that lasts", draft.name);
+        cx.fail(&cron.location, Reason::Conflict, message);
     }
     let is_in_utc = |schedule: &Schedule| {
         let (prefix, times) = Timetable::split_zone(&schedule.expression);

@@ -27,9 +27,8 @@ use crate::compile::Input;
 use crate::compile::decode::context::Context;
 use crate::compile::deploy::service_index::Services;
 use candidate::Candidate;
-use jaco_model::level;
 use jaco_model::name::{ANY_HOST, is_under_wildcard};
-use jaco_model::spec::{BasicAuth, TlsMode};
+use jaco_model::spec::TlsMode;
 use labelled::LabelledService;
 use std::collections::BTreeSet;
 
@@ -55,35 +54,15 @@ pub(crate) fn add(
     let proxy = traefik::Traefik::new(&all);
     let found = all.iter().flat_map(|service| proxy.read(cx, service));
     let found = found.chain(caddy::read(&all)).chain(nginx::read(&all));
-    let mut candidates = expand_hostless(&found.take(CANDIDATES_MAX + 1).collect::<Vec<_>>());
+    let candidates = expand_hostless(&found.take(CANDIDATES_MAX + 1).collect::<Vec<_>>());
     if let Some(last) = candidates.get(CANDIDATES_MAX) {
         let message = format!("labels define more than {CANDIDATES_MAX} routes");
         cx.fail(&last.service.location, Reason::Range, message);
         return sources;
     }
-    for candidate in &mut candidates {
-        require_level(candidate, input.cluster.level);
-    }
     let routes = select_routes(cx, &merge_exact_paths(&candidates), &explicit, acme);
     sources.push(routes);
     sources
-}
-
-/// Rejects a candidate that some node could not serve, so that the other routes still apply.
-fn require_level(candidate: &mut Candidate<'_>, level: u32) {
-    let options = candidate.route().map(|route| route.options).unwrap_or_default();
-    let has_legacy_hash = options.basic_auth.as_ref().is_some_and(BasicAuth::has_legacy_hash);
-    for (is_used, needed, name) in [
-        (candidate.is_exact, level::EXACT_PATHS, "Path"),
-        (has_legacy_hash, level::LEGACY_HASHES, "an apr1 or SHA-1 hash"),
-        (options.forward_auth.is_some(), level::FORWARD_AUTH, "forward_auth"),
-    ] {
-        if is_used && level < needed {
-            candidate.reject(format!(
-                "{name} needs feature level {needed} (jaco cluster feature raise)"
-            ));
-        }
-    }
 }
 
 /// Resolves the cases in which a path is both exact and a prefix, because it can have one route.

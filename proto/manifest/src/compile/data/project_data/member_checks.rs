@@ -2,7 +2,6 @@
 
 use super::ProjectKeys;
 use crate::Reason;
-use crate::compile::Input;
 use crate::compile::data::backup::Backup;
 use crate::compile::data::backup_checks::{check_commands, check_contents, saved_targets};
 use crate::compile::data::{exclude, postgres_checks, standby_checks};
@@ -17,7 +16,6 @@ const EMPTY_MEMBER: &str =
 /// `members` has the services without declared data too, because their images may have volumes.
 pub(super) fn check(
     cx: &mut Context,
-    input: &Input<'_>,
     keys: &ProjectKeys,
     spec: &DeploymentSpec,
     members: &Services<'_>,
@@ -36,9 +34,9 @@ pub(super) fn check(
             exclude::check(cx, &pattern.value, &pattern.location, &targets, EMPTY_MEMBER);
         }
     }
-    postgres_checks::check_capture(cx, input, spec, &services, members);
+    postgres_checks::check_capture(cx, spec, &services, members);
     if let Some(standby) = &keys.standby {
-        postgres_checks::check_sync(cx, input, spec, &services, standby);
+        postgres_checks::check_sync(cx, spec, &services, standby);
         standby_checks::check_patterns(cx, spec, &services, standby);
     }
     if let Some(backup) = &keys.backup {
