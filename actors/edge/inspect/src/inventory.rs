@@ -153,7 +153,7 @@ mod tests {
     use jaco_peers::rpc::Payload;
 
     #[tokio::test]
-    async fn a_request_of_0_5_is_answered_in_its_format() {
+    async fn the_request_and_its_answer_keep_their_format() {
         let request = TakeInventory::decode(br#"{"volumes":[],"paths":["/"]}"#.to_vec()).unwrap();
         let names = VolumeNames { state: &Default::default(), node: &"n1".into() };
         let reply = String::from_utf8(request.serve(None, names).await.unwrap().encode()).unwrap();

@@ -37,7 +37,7 @@ pub fn responsive_nodes(state: &State, suspects: &BTreeSet<NodeId>) -> Vec<NodeI
     up.map(|node| node.id.clone()).filter(|node| !suspects.contains(node)).collect()
 }
 
-/// Asks `nodes`, and leaves out those that do not answer or are too old to.
+/// Asks `nodes`, and leaves out those that do not answer.
 pub async fn check_listeners(
     rpc: Rpc,
     nodes: Vec<NodeId>,

@@ -57,7 +57,6 @@ pub enum LogEntry {
         #[serde(default, skip_serializing_if = "Not::not")]
         is_cut: bool,
     },
-    /// Only for a request that takes gaps.
     Missing(MissingLines),
 }
 
@@ -77,13 +76,12 @@ pub struct ReadLogs {
     ended_run: Option<EndedRun>,
     #[serde(default, skip_serializing_if = "Not::not")]
     reads_kept: bool,
-    /// The caller knows [`LogEntry::Missing`], as those from 0.9 on do.
-    #[serde(default, skip_serializing_if = "Not::not")]
+    /// Always true. Without it, release 0.9.0 would send no [`LogEntry::Missing`].
     takes_gaps: bool,
 }
 
 /// Asks for the last ended run. Its bound replaces that of the request, which is an estimate for
-/// nodes before 0.6.
+/// a kept log.
 #[derive(Debug, Serialize, Deserialize)]
 struct EndedRun {
     until: Option<WallMs>,
@@ -145,7 +143,7 @@ impl ReadLogs {
                 }
                 Opened::LastLines { lines, is_cut } => (lines, is_cut),
             };
-            Ok(entries(items, is_cut, self.takes_gaps, self.instance.id.replica, self.host))
+            Ok(entries(items, is_cut, self.instance.id.replica, self.host))
         };
         opened.try_flatten_stream().boxed()
     }
@@ -238,14 +236,8 @@ impl ReadLogs {
 }
 
 /// Converts the items of a read. Lines that were dropped from the start mark the first line. A loss
-/// that the caller cannot read past, or cannot be told in its place, is an error after the last.
-fn entries(
-    items: LogStream,
-    mut is_cut: bool,
-    takes_gaps: bool,
-    replica: ReplicaId,
-    host: String,
-) -> LogEntries {
+/// that the caller cannot read past is an error after the last.
+fn entries(items: LogStream, mut is_cut: bool, replica: ReplicaId, host: String) -> LogEntries {
     let mut is_at_start = true;
     let mut loss = None;
     let mut entry = move |item| match item {
@@ -258,7 +250,7 @@ fn entries(
             let is_dropped = gap.cause == GapCause::Rotated || gap.cause.is_retention();
             if is_dropped && is_at_start {
                 is_cut = true;
-            } else if takes_gaps && (is_dropped || gap.cause == GapCause::Damaged) {
+            } else if is_dropped || gap.cause == GapCause::Damaged {
                 return Some(Ok(LogEntry::Missing(MissingLines::of(&gap))));
             } else {
                 loss = Some(Fault::new(ErrorCode::NotFound, kept::explain(&gap.cause)));
@@ -314,28 +306,24 @@ mod tests {
         r#""restart_nonce":0,"in_place":0,"desired":"run","created_at":0,"status":{"state":"pending","#,
         r#""fault":null,"container_id":null,"restarts":0,"exit_code":null,"in_place_done":0,"since":0,"#,
         r#""started_at":null,"last_health_at":null}},"#,
-        r#""host":"a","follow":true,"since":5,"until":null,"tail":10}"#,
+        r#""host":"a","follow":true,"since":5,"until":null,"tail":10,"takes_gaps":true}"#,
     );
 
     #[test]
-    fn the_request_of_0_1_keeps_its_bytes() {
+    fn the_request_of_0_9_keeps_its_bytes() {
         let request = ReadLogs::decode(REQUEST.into()).unwrap();
         assert_eq!(String::from_utf8(request.encode()).unwrap(), REQUEST);
         assert_eq!(ReadLogs::METHOD.number(), 6);
     }
 
     #[test]
-    fn the_line_of_0_1_keeps_its_bytes_and_ignores_the_mark() {
-        let old = r#"{"ts":"t","replica":"r","host":"h","stream":"stdout","line":"l"}"#;
-        let entry = LogEntry::decode(old.into()).unwrap();
-        assert_eq!(entry.clone().encode(), old.as_bytes());
-        let LogEntry::Line { line, .. } = entry else { panic!("{entry:?}") };
-        let marked = LogEntry::Line { line: line.clone(), is_cut: true };
-        assert_eq!(LogLine::decode(marked.encode()).unwrap(), line);
+    fn the_line_of_0_9_keeps_its_bytes() {
+        let line = r#"{"ts":"t","replica":"r","host":"h","stream":"stdout","line":"l"}"#;
+        assert_eq!(LogEntry::decode(line.into()).unwrap().encode(), line.as_bytes());
     }
 
     #[test]
-    fn an_older_node_ends_the_previous_run_at_the_latest_start() {
+    fn the_previous_run_of_a_kept_log_ends_at_the_latest_start() {
         let mut instance = instance();
         instance.status.state = jaco_model::entity::InstanceState::Running;
         instance.status.started_at = Some(WallMs(7));
@@ -347,22 +335,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn damage_is_sent_in_its_place_and_to_an_older_node_after_the_last_line() {
-        let read = |takes_gaps| {
-            let gap = jaco_runtime::Gap { span: Span::at(1), cause: GapCause::Damaged };
-            let line =
-                jaco_runtime::LogLine { ts_ns: 2, stream: LogSource::Stdout, line: "a".into() };
-            let items = stream::iter([LogItem::Gap(gap), LogItem::Line(line)]).map(Ok).boxed();
-            let sent = entries(items, false, takes_gaps, "r".into(), "h".into());
-            let received = |entry: LogEntry| LogEntry::decode(entry.encode()).unwrap();
-            sent.map(move |entry| entry.map(received)).collect::<Vec<_>>()
-        };
-        assert_matches!(
-            read(true).await[..],
-            [Ok(LogEntry::Missing(_)), Ok(LogEntry::Line { .. })]
-        );
-        let older = read(false).await;
-        assert_matches!(&older[..], [Ok(_), Err(fault)] if fault.message.contains("damaged"));
+    async fn damage_is_sent_in_its_place() {
+        let gap = jaco_runtime::Gap { span: Span::at(1), cause: GapCause::Damaged };
+        let line = jaco_runtime::LogLine { ts_ns: 2, stream: LogSource::Stdout, line: "a".into() };
+        let items = stream::iter([LogItem::Gap(gap), LogItem::Line(line)]).map(Ok).boxed();
+        let sent = entries(items, false, "r".into(), "h".into());
+        let decoded = |entry: LogEntry| LogEntry::decode(entry.encode()).unwrap();
+        let received: Vec<_> = sent.map(|entry| entry.map(decoded)).collect().await;
+        assert_matches!(received[..], [Ok(LogEntry::Missing(_)), Ok(LogEntry::Line { .. })]);
     }
 
     pub(super) fn instance() -> Instance {

@@ -2,8 +2,8 @@
 
 use crate::{InventoryRequest, TakeInventory};
 use jaco_content::Cluster;
-use jaco_model::command::{Command, VolumeReport};
-use jaco_model::{Fault, NodeId, level};
+use jaco_model::command::Command;
+use jaco_model::{Fault, NodeId};
 use jaco_state::{LostData, State};
 use std::time::Duration;
 
@@ -56,20 +56,6 @@ fn claim(state: &State, me: &NodeId, lost: &LostData) -> Option<Command> {
     let name = lost.name.clone();
     let from = lost.node.clone();
     let own = state.volumes.get(&(name.clone(), me.clone()));
-    if state.feature_level() >= level::LOST_DATA {
-        let is_wanted = own.is_none_or(|own| !own.removing);
-        return is_wanted.then(|| Command::AdoptVolume { name, from, to: me.clone() });
-    }
-    if own.is_some() {
-        return None;
-    }
-    let old = state.volumes.get(&(name.clone(), from))?;
-    let volumes = vec![VolumeReport {
-        name,
-        deployment: old.deployment.clone(),
-        key: old.key.clone(),
-        driver: old.driver.clone(),
-        present: true,
-    }];
-    Some(Command::Report { node: me.clone(), instances: Vec::new(), volumes })
+    let is_wanted = own.is_none_or(|own| !own.removing);
+    is_wanted.then(|| Command::AdoptVolume { name, from, to: me.clone() })
 }

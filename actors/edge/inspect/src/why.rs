@@ -95,7 +95,7 @@ mod tests {
     use jaco_peers::rpc::Payload;
 
     #[test]
-    fn the_request_of_0_1_is_understood() {
+    fn a_request_may_omit_fields() {
         let CollectFacts(look) = CollectFacts::decode(br#"{"container":"c"}"#.to_vec()).unwrap();
         assert_eq!(look, FactsRequest { container: Some("c".into()), ..FactsRequest::default() });
         assert_eq!(CollectFacts::METHOD.number(), 12);

@@ -1,10 +1,8 @@
 //! The part of its samples that a node sends to another. These types are a format between nodes.
-//!
-//! Releases before 0.9 lack the fields that have a default, and keep one hour.
 
 use crate::block::Subjects;
 use crate::record::{Name, Record, Subject};
-use crate::sample::{HostSample, RouteSample, Sample, ServiceSample};
+use crate::sample::{HostSample, RouteSample, ServiceSample};
 use crate::series::Series;
 use crate::settings::LONG_EXCERPT_ROUTES_MAX;
 use crate::{ROUTES_MAX, RouteKey, SERVICES_MAX, STEP_MS, ServiceKey, Window};
@@ -13,29 +11,22 @@ use jaco_model::{DeploymentName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The time that releases before 0.9 keep.
-const HOUR_MINUTES: u32 = 60;
-
-/// The steps by which the view of such a release may lag.
-const SPARE_STEPS: u32 = 2;
-
-const HOUR_POINTS: u32 = 240 + SPARE_STEPS;
+/// An excerpt with more points, which are an hour and two spare steps, is a long one.
+const HOUR_POINTS: u32 = 242;
 
 /// Selects samples of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExcerptRequest {
     pub of: UsageKind,
-    /// The last minutes, for a release that knows no `window`.
-    minutes: u32,
-    #[serde(default)]
-    window: Option<Window>,
+    window: Window,
     /// Only the services and routes of these deployments.
     pub deployments: BTreeSet<DeploymentName>,
     /// The samples of a deployment's earlier revisions belong to a deleted one of the same name.
-    #[serde(default)]
     pub first_applied_at: BTreeMap<DeploymentName, WallMs>,
     /// Only the routes of these domains, if given.
     pub domains: Option<BTreeSet<String>>,
+    /// Release 0.9.0 requires this field, and ignores its value.
+    minutes: u32,
 }
 
 impl ExcerptRequest {
@@ -47,25 +38,17 @@ impl ExcerptRequest {
     ) -> ExcerptRequest {
         ExcerptRequest {
             of,
-            minutes: (window.minutes_back() + 1).min(HOUR_MINUTES),
-            window: Some(window),
+            window,
             deployments: first_applied_at.keys().cloned().collect(),
             first_applied_at,
             domains: None,
+            minutes: 0,
         }
     }
 
     /// Returns the points to send, on the clock of the node that answers.
     pub(crate) fn window_at(&self, now: WallMs) -> Window {
-        match self.window {
-            Some(window) => window.on_clock(now),
-            None => Window {
-                asked_at: now,
-                end: WallMs(now.0 / STEP_MS * STEP_MS),
-                step_ms: STEP_MS,
-                points: self.minutes.min(HOUR_MINUTES) * 4 + SPARE_STEPS,
-            },
-        }
+        self.window.on_clock(now)
     }
 
     fn selects(&self, subject: &Subject) -> bool {
@@ -84,11 +67,6 @@ impl ExcerptRequest {
 /// The selected samples of a node. It has no time of day, so the node's clock may be wrong.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Excerpt {
-    /// True if the steps are the points of the request's window. Otherwise each lasts [`STEP_MS`].
-    #[serde(default)]
-    pub(crate) has_window: bool,
-    /// The time since step 0, without a window.
-    pub(crate) age_ms: u64,
     /// The milliseconds that the samples of each step cover. A step without them is a gap.
     pub(crate) intervals: Series<u32>,
     pub(crate) host: Series<HostSample>,
@@ -96,41 +74,25 @@ pub struct Excerpt {
     pub(crate) routes: Vec<(RouteKey, Series<RouteSample>)>,
     /// True if the node has had more services or routes than it keeps or sends samples of.
     pub is_over_limit: bool,
+    /// Tells release 0.9.0 that the steps are the points of the request's window, as they always are.
+    has_window: bool,
+    /// Release 0.9.0 requires this field, and ignores its value.
+    age_ms: u64,
 }
 
 impl Excerpt {
-    /// Returns true if the node runs a release that keeps less than the window shows.
-    pub fn is_too_short_for(&self, window: Window) -> bool {
-        !self.has_window && window.minutes_back() > HOUR_MINUTES
-    }
-
-    /// Returns the same samples by the points of `window`, each route's with its peaks.
+    /// Returns the samples that are within `window`, each route's with its peaks.
     pub(crate) fn on_points(mut self, window: Window) -> Excerpt {
         for (_, series) in &mut self.routes {
             for (step, sample) in &mut series.0 {
                 sample.derive_peaks(self.intervals.at(*step).unwrap_or(STEP_MS as u32));
             }
         }
-        let point_of = |step: u32| {
-            if self.has_window {
-                return (step < window.points).then_some(step);
-            }
-            let age_ms = self.age_ms.checked_sub(u64::from(step) * STEP_MS)?;
-            window.point_at(window.asked_at.0.checked_sub(age_ms)?)
-        };
-        renumber(&mut self.intervals, point_of);
-        renumber(&mut self.host, point_of);
-        self.services.iter_mut().for_each(|(_, series)| renumber(series, point_of));
-        self.routes.iter_mut().for_each(|(_, series)| renumber(series, point_of));
+        self.intervals.truncate(window.points);
+        self.host.truncate(window.points);
+        self.services.iter_mut().for_each(|(_, series)| series.truncate(window.points));
+        self.routes.iter_mut().for_each(|(_, series)| series.truncate(window.points));
         self
-    }
-}
-
-fn renumber<S: Sample>(series: &mut Series<S>, point_of: impl Fn(u32) -> Option<u32>) {
-    for (step, sample) in std::mem::take(series).iter() {
-        if let Some(point) = point_of(step) {
-            series.add(point, sample);
-        }
     }
 }
 
@@ -145,11 +107,7 @@ pub(crate) struct Collector<'a> {
 
 impl<'a> Collector<'a> {
     pub(crate) fn new(request: &'a ExcerptRequest, window: Window) -> Collector<'a> {
-        let excerpt = Excerpt {
-            has_window: request.window.is_some(),
-            age_ms: window.asked_at.0.saturating_sub(window.start_ms() + window.step_ms),
-            ..Excerpt::default()
-        };
+        let excerpt = Excerpt { has_window: true, ..Excerpt::default() };
         Collector { request, window, excerpt, indexes: Vec::new() }
     }
 

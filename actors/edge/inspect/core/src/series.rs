@@ -26,6 +26,11 @@ impl<S: Sample> Series<S> {
         }
     }
 
+    /// Drops the samples from step `end` on.
+    pub(crate) fn truncate(&mut self, end: u32) {
+        self.0.retain(|(step, _)| *step < end);
+    }
+
     pub(crate) fn at(&self, step: u32) -> Option<S> {
         Some(self.0[self.index_of(step).ok()?].1)
     }

@@ -62,11 +62,6 @@ impl Window {
         WallMs(now.0.saturating_sub(u64::from(MINUTES_MAX) * MINUTE_MS))
     }
 
-    /// Returns the whole minutes from the start until the request.
-    pub fn minutes_back(self) -> u32 {
-        (self.asked_at.0.saturating_sub(self.start_ms()) / MINUTE_MS) as u32
-    }
-
     pub(crate) fn start_ms(self) -> u64 {
         self.end.0.saturating_sub(u64::from(self.points).saturating_mul(self.step_ms))
     }

@@ -35,8 +35,7 @@ pub struct LineSelection {
     pub until: Option<WallMs>,
     pub tail: Option<u64>,
     pub grep: Option<String>,
-    /// A pattern with context, in the place of `grep`. A node before 0.9 ignores it and sends all
-    /// lines, whereas it would apply `grep` and leave out the context.
+    /// A pattern with context, in the place of `grep`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grep_with_context: Option<(String, LineContext)>,
 }
@@ -85,7 +84,7 @@ impl SearchLog {
         };
         let answer = |lines, is_cut| {
             let replica = self.key.instance.replica.clone();
-            self.answer_from(entries(lines, is_cut, true, replica, self.host.clone()))
+            self.answer_from(entries(lines, is_cut, replica, self.host.clone()))
         };
         let found = match opened {
             // The search in whole blocks is much faster, but finds only the matches.
@@ -103,8 +102,8 @@ impl SearchLog {
         Ok(filter_lines(found, filter, context))
     }
 
-    /// Returns the request for the same lines that nodes of every version understand.
-    pub(super) fn plain_read(&self) -> Option<ReadLogs> {
+    /// Returns the read of the same lines, unless only a kept log is left of the instance.
+    fn plain_read(&self) -> Option<ReadLogs> {
         let selection =
             Selection { query: self.query(), is_ended_run: self.is_ended_run, reads_kept: true };
         Some(ReadLogs::new(self.instance.as_ref()?, &self.host, selection))
@@ -134,7 +133,7 @@ impl SearchLog {
     }
 
     /// Counts or converts the lines of a plain read.
-    pub(super) fn answer_from(&self, entries: LogEntries) -> Items<Found> {
+    fn answer_from(&self, entries: LogEntries) -> Items<Found> {
         if self.is_count {
             let lines = entries.try_filter(|entry| ready(matches!(entry, LogEntry::Line { .. })));
             let count = lines.try_fold(0, |count, _| ready(Ok(count + 1)));
