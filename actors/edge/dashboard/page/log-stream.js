@@ -3,7 +3,7 @@
 /** @import { HistoryPosition, LogEvent, LogLine, LogPosition } from "jaco-api" */
 /** @import { Resource } from "./live.js" */
 /** @import { Selection } from "./log-selection.js" */
-import { faultOf, lines } from "./api.js";
+import { lines } from "./api.js";
 import { redraw, sustain } from "./live.js";
 
 /**
@@ -45,7 +45,8 @@ export function openLog(selection, owner) {
   sustain(log, owner, async (signal) => {
     if (!follow || !log.data || Date.now() - heardAt > MAX_PAUSE_MS) place = start();
     let startsOver = !place.resume;
-    for await (const item of events({ ...selection, follow, ...place }, signal)) {
+    const request = { ...selection, follow, ...place };
+    for await (const item of lines("/v1/logs/stream", signal, request)) {
       const event = /** @type {LogEvent} */ (item);
       if (startsOver || log.fault || event === "end") redraw();
       if (startsOver) log.data = [];
@@ -61,22 +62,6 @@ export function openLog(selection, owner) {
     throw new Error("the stream has ended");
   });
   return log;
-}
-
-/**
- * Yields the events of a request. `jaco ui` may show a daemon before 0.8, which refuses `history`.
- * @param {Selection & Place & { follow: boolean }} request
- * @param {AbortSignal} signal
- */
-async function* events(request, signal) {
-  try {
-    yield* lines("/v1/logs/stream", signal, request);
-  } catch (error) {
-    if (faultOf(error).code !== "version_skew" || request.grep) throw error;
-    const message = "lines of removed containers may be missing: the daemon is too old; upgrade it";
-    if (!request.resume) yield { gap: { code: "version_skew", message } };
-    yield* lines("/v1/logs/stream", signal, { ...request, history: undefined });
-  }
 }
 
 /**

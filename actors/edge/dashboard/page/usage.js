@@ -277,10 +277,6 @@ function linesOf(subjects, label, values, limit) {
  * @param {(view: UsageView) => { list: Chart[], total: number }} describe `total` counts all subjects.
  */
 function charts(title, usage, noun, owner, describe) {
-  if (usage.fault?.code === "version_skew") {
-    const advice = "The daemon is too old to keep them. Upgrade it.";
-    return section(title, empty("No figures", advice), periodChoice());
-  }
   const body = loaded(usage, (view) => {
     const { list, total } = describe(view);
     if (total === 0) return [missingNodes(view), nothing(view, noun)];

@@ -21,7 +21,7 @@ const LENGTHS = [
   ["20160", "14 days"],
 ];
 
-/** Returns the parameters of `/v1/usage`. The last hour has none, so an older daemon can show it. */
+/** Returns the parameters of `/v1/usage`. The last hour is the default, and has none. */
 export function period() {
   return { minutes: Number(length()) || undefined, until: time("until") };
 }

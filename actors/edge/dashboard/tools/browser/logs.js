@@ -28,18 +28,4 @@ export async function searchKeptLog(tab) {
   await eventually(async () => assert.deepEqual(await lines(), orders));
   assert.equal(await page.getByLabel("To", { exact: true }).inputValue(), "");
   assert.equal(await page.getByLabel("Containing").inputValue(), "1 IS PAID");
-  await readFromAnOlderDaemon(tab);
-}
-
-/** @param {Tab} tab */
-async function readFromAnOlderDaemon(tab) {
-  const refusal = { error: { code: "version_skew", message: "unknown field `history`" } };
-  await tab.page.route("**/v1/logs/stream", (route) => {
-    if (!route.request().postData()?.includes("history")) return route.continue();
-    return route.fulfill({ body: `${JSON.stringify(refusal)}\n` });
-  });
-  await tab.show("#/logs?target=shop/web", "logs");
-  await tab.shows("#log .line", "the daemon is too old");
-  await tab.shows("#log .source", "shop-web-");
-  await tab.page.unroute("**/v1/logs/stream");
 }
