@@ -2,9 +2,10 @@
 
 use crate::chain::{BrokenLink, Chain};
 use crate::checks::Context;
+use crate::facts::Observations;
 use crate::{surroundings, unclean_boot};
-use jaco_model::Millis;
 use jaco_model::entity::{Desired, Replica};
+use jaco_model::{Fault, Millis, WallMs};
 use jaco_state::{Assessment, RecentCrashes, State};
 use jaco_views::{SubjectKind, WhyView};
 
@@ -14,6 +15,15 @@ pub const CRASH_LOOP: &str = "crash_loop";
 /// Returns the crashes of a replica that is in a crash loop, whether or not it runs at the moment.
 pub(crate) fn crash_loop(cx: Context<'_>, replica: &Replica) -> Option<RecentCrashes> {
     cx.state.recent_crashes(replica, cx.observed.now).filter(RecentCrashes::is_loop)
+}
+
+/// Returns the crash loop of a replica as an error, which has the code of its last crash.
+pub fn crash_loop_fault(state: &State, replica: &Replica, now: WallMs) -> Option<Fault> {
+    let observed = Observations { now, ..Observations::default() };
+    let crashes = crash_loop(Context { state, observed: &observed }, replica)?;
+    let hint = format!("`jaco why {}` has the details", replica.id);
+    let fault = Fault::new(crashes.last.fault.code, sentence(state, &crashes)).with("hint", hint);
+    Some(fault.with_service(&replica.service).with("replica", &replica.id))
 }
 
 /// Describes the crashes after the name of their replica. The error comes last, because a problem
@@ -50,9 +60,13 @@ pub(crate) fn explain(
 
 pub(crate) fn link(state: &State, crashes: &RecentCrashes) -> BrokenLink {
     let last = &crashes.last;
-    let detail = format!("{} {}", last.instance.replica, describe_crashes(state, crashes));
+    let detail = sentence(state, crashes);
     // `--previous` would show the end of a later run, once the container was restarted or replaced.
     let until = last.at.after(Millis::secs(1));
     let logs = format!("`jaco logs {} -n 20 --until {until}` shows its last output", last.instance);
     BrokenLink::new(CRASH_LOOP, detail, last.fault.detail("hint").unwrap_or(&logs))
+}
+
+fn sentence(state: &State, crashes: &RecentCrashes) -> String {
+    format!("{} {}", crashes.last.instance.replica, describe_crashes(state, crashes))
 }

@@ -57,7 +57,7 @@ pub struct Facts {
     pub names: DnsFacts,
     /// `None` if not requested.
     pub container: Option<ContainerStatus>,
-    /// The ingress; `None` if not requested or not reported by this node's version.
+    /// The ingress; `None` if not requested.
     pub door: Option<IngressFacts>,
     /// The proxy processes, in the words of `jaco doctor`.
     pub proxy: Option<String>,
@@ -213,7 +213,7 @@ pub struct IngressFacts {
     pub knows_host: bool,
     /// True if a certificate for the host is loaded.
     pub has_certificate: bool,
-    /// The node's `acme_enabled` setting; `None` if its version does not report it.
+    /// The node's `acme_enabled` setting; `None` until the daemon has read it.
     pub orders: Option<bool>,
     /// Number of available upstreams for each service of the host, keyed by
     /// `<deployment>/<service>`.

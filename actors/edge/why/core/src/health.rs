@@ -7,7 +7,7 @@ use crate::chain::{Chain, broken};
 use crate::checks::Context;
 use crate::crashes::crash_loop;
 use crate::facts::Observations;
-use crate::problems::{is_closed_route, service_problems};
+use crate::problems::{ServiceFindings, search_services, service_problems};
 use jaco_model::entity::Deployment;
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{DeploymentName, ServiceName, WallMs};
@@ -78,12 +78,13 @@ pub(crate) fn add_service_problems(
     if chain.has_fault_in_state() {
         return;
     }
-    let problems = service_problems(cx.state, name, cx.observed.now);
+    let ServiceFindings { problems, behind_closed_routes } =
+        search_services(cx.state, name, cx.observed.now);
     for problem in problems.iter().filter(|problem| service_of(problem) == service.as_str()) {
         match problem.kind {
             // The chain of such a route has its own link for the fault, and other routes work.
             ProblemKind::RouteFailing => {}
-            ProblemKind::ServiceDown if is_closed_route(cx, name, problem) => {}
+            ProblemKind::ServiceDown if behind_closed_routes.contains(&problem.subject) => {}
             ProblemKind::ServiceDown => add_failure(chain, problem),
             _ => add_warning(chain, "service", problem),
         }

@@ -54,7 +54,7 @@ mod health;
 mod ports;
 mod problems;
 
-pub use crashes::{CRASH_LOOP, describe_crashes};
+pub use crashes::{CRASH_LOOP, crash_loop_fault, describe_crashes};
 pub use data_move::shown_moves;
 pub use facts::{
     BridgeFacts, ContainerStatus, DnsAnswer, DnsFacts, DnsQuery, Facts, FactsRequest,

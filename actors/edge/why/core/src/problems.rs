@@ -108,6 +108,21 @@ pub fn backup_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
 
 /// Returns those of [`shown_problems`] that make a service of the deployment unwell.
 pub fn service_problems(state: &State, name: &DeploymentName, now: WallMs) -> Vec<Problem> {
+    search_services(state, name, now).problems
+}
+
+/// The result of [`service_problems`], with what the search has recorded about it.
+pub(crate) struct ServiceFindings {
+    pub(crate) problems: Vec<Problem>,
+    /// As in [`Search::behind_closed_routes`].
+    pub(crate) behind_closed_routes: BTreeSet<String>,
+}
+
+pub(crate) fn search_services(
+    state: &State,
+    name: &DeploymentName,
+    now: WallMs,
+) -> ServiceFindings {
     let observed = Observations { now, ..Observations::default() };
     let cx = Context { state, observed: &observed };
     let mut search = Search::new(cx);
@@ -122,16 +137,7 @@ pub fn service_problems(state: &State, name: &DeploymentName, now: WallMs) -> Ve
     let is_own = |problem: &&Problem| problem.deployment.as_deref() == Some(name.as_str());
     firing::add(state, &mut found, firing::announced(state).filter(is_own));
     found.retain(|problem| SERVICE_KINDS.contains(&problem.kind));
-    found
-}
-
-/// Returns true if a problem is about a route that lacks its auth service, and not about replicas.
-pub(crate) fn is_closed_route(cx: Context<'_>, name: &DeploymentName, problem: &Problem) -> bool {
-    let mut search = Search::new(cx);
-    if let Some(deployment) = cx.state.deployments.get(name) {
-        search.closed_routes(deployment);
-    }
-    search.found.values().any(|closed| closed == problem)
+    ServiceFindings { problems: found, behind_closed_routes: search.behind_closed_routes }
 }
 
 /// Returns a problem for each diverged copy, even if the cluster is paused.
@@ -188,11 +194,18 @@ struct Search<'a> {
     found: BTreeMap<(ProblemKind, String), Problem>,
     /// The subjects of jobs, each with that of the service that it waits for.
     waits: Vec<(String, String)>,
+    /// The subjects whose `service_down` is about a route without its auth service, not about replicas.
+    behind_closed_routes: BTreeSet<String>,
 }
 
 impl<'a> Search<'a> {
     fn new(cx: Context<'a>) -> Search<'a> {
-        Search { cx, found: BTreeMap::new(), waits: Vec::new() }
+        Search {
+            cx,
+            found: BTreeMap::new(),
+            waits: Vec::new(),
+            behind_closed_routes: BTreeSet::new(),
+        }
     }
 
     fn node(&mut self, node: &Node) {

@@ -1,8 +1,8 @@
 //! A failed rollout, which remains a problem after its automatic rollback.
 
 use crate::fixes::memory_remedy;
+use jaco_model::DeploymentName;
 use jaco_model::entity::{Deployment, RevisionRecord, RevisionStatus};
-use jaco_model::{DeploymentName, level};
 use jaco_state::State;
 use jaco_views::WhyView;
 
@@ -40,7 +40,7 @@ pub(crate) fn failure(state: &State, deployment: &Deployment) -> Option<Failure>
 pub(crate) fn lead_with_failure(state: &State, name: &DeploymentName, view: &mut WhyView) {
     let failed = state.deployments.get(name).and_then(|deployment| failure(state, deployment));
     let Some(Failure { outcome, cause, hint }) = failed else { return };
-    // A broken link has a cause of its own, and older CLIs read its verdict up to the first colon.
+    // A broken link has a cause of its own.
     let cause = if view.ok { cause.as_str() } else { "" };
     view.summary = format!("{outcome}{cause}; now {}", view.summary);
     view.headline = view.headline.take().map(|headline| format!("{outcome}; now {headline}"));
@@ -57,10 +57,6 @@ pub(crate) fn failed_revision<'a>(
         state.current(&deployment.name).filter(|record| record.status == RevisionStatus::Failed);
     if let Some(failed) = current {
         return Some(failed.as_ref());
-    }
-    // At lower levels, an apply of the restored files leaves no trace.
-    if state.feature_level() < level::INCIDENTS {
-        return None;
     }
     state.unacknowledged_rollback(deployment)
 }

@@ -4,7 +4,7 @@
 use super::Search;
 use crate::replica::has_recent_memory_kill;
 use jaco_model::view::{Problem, ProblemKind};
-use jaco_model::{DeploymentName, ServiceName, WallMs, level};
+use jaco_model::{DeploymentName, ServiceName, WallMs};
 use jaco_state::State;
 use jaco_views::WhyView;
 
@@ -12,7 +12,7 @@ impl Search<'_> {
     pub(super) fn memory_kills(&mut self, name: &DeploymentName, service: &ServiceName) {
         let state = self.cx.state;
         // A job that is killed has failed, which is a problem of its own.
-        if state.feature_level() < level::MEMORY_ALERTS || state.job(name, service).is_some() {
+        if state.job(name, service).is_some() {
             return;
         }
         let now = self.cx.observed.now;

@@ -91,7 +91,7 @@ impl Search<'_> {
 
     /// Adds the services whose auth service is gone or no longer shared. One that is merely down has
     /// a problem of its own.
-    pub(super) fn closed_routes(&mut self, deployment: &Deployment) {
+    fn closed_routes(&mut self, deployment: &Deployment) {
         let state = self.cx.state;
         let name = &deployment.name;
         let Some(spec) = state.current(name).map(|record| &record.spec) else { return };
@@ -108,7 +108,11 @@ impl Search<'_> {
                 let hint = fault.detail("hint").map(str::to_owned);
                 let view = WhyView { summary, hint, ..WhyView::default() };
                 let subject = format!("{name}/{}", target.service);
-                self.add(ProblemKind::ServiceDown, (&subject, Some(name)), name.as_str(), view);
+                // An outage of the replicas was found first, and stays the problem.
+                if !self.found.contains_key(&(ProblemKind::ServiceDown, subject.clone())) {
+                    self.add(ProblemKind::ServiceDown, (&subject, Some(name)), name.as_str(), view);
+                    self.behind_closed_routes.insert(subject);
+                }
             }
         }
     }
