@@ -512,7 +512,7 @@ impl Backend for TestDaemon {
         input
     }
 
-    /// Node `b` is too old to measure. Any other has the kept logs of two deployments.
+    /// Node `b` fails to measure. Any other has the kept logs of two deployments.
     fn measure_disk(&self, node: &NodeId) -> BoxFuture<Result<DiskReport, Fault>> {
         let logs = |name: &str| Measurement {
             occupant: Occupant::KeptLogs { deployment: name.into() },
@@ -526,8 +526,8 @@ impl Backend for TestDaemon {
             measurements: vec![logs("shop"), logs("shop-canary")],
             gaps: Vec::new(),
         };
-        let too_old = Fault::new(ErrorCode::VersionSkew, "unknown method");
-        Box::pin(ready(if node.as_str() == "b" { Err(too_old) } else { Ok(report) }))
+        let failure = Fault::new(ErrorCode::DockerError, "its engine fails");
+        Box::pin(ready(if node.as_str() == "b" { Err(failure) } else { Ok(report) }))
     }
 
     fn open_sessions(&self, node: &NodeId) -> BoxFuture<Vec<OpenSession>> {
@@ -542,14 +542,14 @@ impl Backend for TestDaemon {
         Box::pin(ready(Ok([("ops".to_owned(), "1".to_owned())].into())))
     }
 
-    /// Node `b` is too old to measure.
+    /// Node `b` fails to measure.
     fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>> {
         let usages = request.containers.into_iter().map(|id| (id, Default::default())).collect();
-        let too_old = Fault::new(ErrorCode::VersionSkew, "unknown method");
-        Box::pin(ready(if node.as_str() == "b" { Err(too_old) } else { Ok(usages) }))
+        let failure = Fault::new(ErrorCode::DockerError, "its engine fails");
+        Box::pin(ready(if node.as_str() == "b" { Err(failure) } else { Ok(usages) }))
     }
 
-    /// A node without a ring is too old to keep one.
+    /// A node without a ring fails.
     fn recall_usage(
         &self,
         node: &NodeId,
@@ -558,7 +558,7 @@ impl Backend for TestDaemon {
         let rings = self.rings.lock().unwrap();
         let now = WallMs(Clock::new().wall().0);
         let excerpt = rings.get(node).map(|ring| ring.excerpt(now, &request));
-        Box::pin(ready(excerpt.ok_or_else(|| Fault::new(ErrorCode::VersionSkew, "unknown method"))))
+        Box::pin(ready(excerpt.ok_or_else(|| Fault::new(ErrorCode::Internal, "it has no ring"))))
     }
 
     fn children(&self) -> Vec<jaco_endpoints::view::ChildView> {

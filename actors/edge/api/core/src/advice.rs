@@ -94,15 +94,6 @@ fn writable_target(state: &State) -> Option<&str> {
     names.find(|name| state.check_target_writable(name).is_ok())
 }
 
-/// Appends the step that ends an upgrade, if the next step needs a higher feature level.
-fn with_level_step(advice: Advice, state: &State, level: u32) -> Advice {
-    if state.feature_level() >= level {
-        return advice;
-    }
-    let instruction = "Upgrade all nodes and turn on the new features, which ends the way back";
-    advice.step(instruction, ["jaco cluster feature raise"])
-}
-
 /// Appends the step that adds [`NEW_TARGET`], unless the cluster has a target for backups.
 fn with_target_step(advice: Advice, state: &State) -> Advice {
     if writable_target(state).is_some() {
@@ -122,7 +113,5 @@ fn suits_project_keys(state: &State, group: &DataGroup) -> bool {
         return group.key.is_project();
     }
     let mut services = record.spec.services.values();
-    state.feature_level() >= jaco_model::level::PROJECT_DATA
-        && services
-            .all(|own| own.backup.is_none() && own.standby.is_none() && own.capture.is_none())
+    services.all(|own| own.backup.is_none() && own.standby.is_none() && own.capture.is_none())
 }

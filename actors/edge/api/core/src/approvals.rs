@@ -1,35 +1,32 @@
 //! Refuses the items of a followed commit that nobody has approved.
 //!
-//! Below feature level 9, the approval of one item of a kind counts for all of them.
-//!
 //! Tested by `src/tests/follows/approvals.rs` of the API.
 
+use crate::Decision;
 use crate::data::data_owner::sharing_question;
-use crate::{Decision, Options, follows};
 use jaco_endpoints::view::Warning;
 use jaco_model::access::Rights;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::entity::{Approval, Consent, DataChoice};
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use jaco_queries::ask_to_drop_guards;
 use jaco_state::{Candidate, ReachItem, State, beyond_reach};
 use std::collections::BTreeSet;
 
-/// The approval of one commit, as a cluster reads it.
+/// The approval of one commit.
 #[derive(Clone, Copy, Debug)]
 pub struct Approved<'a> {
     approval: &'a Approval,
-    is_itemised: bool,
 }
 
 impl<'a> Approved<'a> {
-    pub fn new(state: &State, approval: &'a Approval) -> Approved<'a> {
-        Approved { approval, is_itemised: state.feature_level() >= level::ITEMISED_APPROVALS }
+    pub fn new(approval: &'a Approval) -> Approved<'a> {
+        Approved { approval }
     }
 
     /// Checks the routes from labels, which their former proxy may have protected.
     pub fn check_routes(self, risks: &[String]) -> Result<(), Fault> {
-        self.check(Consent::PublishRoutes, risks.to_vec(), Consent::ask_about_routes)
+        self.check(risks.to_vec(), Consent::ask_about_routes)
     }
 
     /// Checks the changes to data. A flag that a person has chosen approves those that offered it.
@@ -40,7 +37,7 @@ impl<'a> Approved<'a> {
         };
         let unasked = decision.data_changes().filter(|change| !is_chosen(change));
         let changes = unasked.map(|change| change.message.clone()).collect();
-        self.check(Consent::ChangeData, changes, |open| Consent::ask_about_data("the commit", open))
+        self.check(changes, |open| Consent::ask_about_data("the commit", open))
     }
 
     /// Checks what a command takes from outside its deployment. It was decided with the rights that
@@ -51,7 +48,7 @@ impl<'a> Approved<'a> {
         own: &Rights,
         command: &ApplyDeployment,
     ) -> Result<(), Fault> {
-        if !self.is_itemised || own.deploys_all() || !self.approval.widen(own).deploys_all() {
+        if own.deploys_all() || !self.approval.widen(own).deploys_all() {
             return Ok(());
         }
         let spec = &command.spec;
@@ -63,19 +60,15 @@ impl<'a> Approved<'a> {
                 added.retain(|item| item.to_string() != adopted);
             }
         }
-        self.check(Consent::DeployAll, added, |open| beyond_reach(&spec.name, open))
+        self.check(added, |open| beyond_reach(&spec.name, open))
     }
 
     /// Makes the items approvable for which a decision has refused the follow's own rights.
     pub fn offer_additions(self, refusal: &mut Fault) {
-        if self.is_itemised
-            && let Some(additions) = refusal.additions()
-        {
+        if let Some(additions) = refusal.additions() {
             *refusal = self.approval.offer(refusal.clone(), additions.split(", "));
         }
-        if self.is_itemised
-            && let Some(changes) = refusal.privileged_changes()
-        {
+        if let Some(changes) = refusal.privileged_changes() {
             *refusal = self.approval.offer(refusal.clone(), changes.split("; "));
         }
     }
@@ -87,33 +80,21 @@ impl<'a> Approved<'a> {
         own: &Rights,
         command: &ApplyDeployment,
     ) -> Result<(), Fault> {
-        if !self.is_itemised || own.privileged || !self.approval.allows(Consent::Privileged) {
+        if own.privileged || !self.approval.allows(Consent::Privileged) {
             return Ok(());
         }
         let ApplyDeployment { spec, images, .. } = command;
         let candidate =
             Candidate { spec, images: Some(images), privileged_volumes: &BTreeSet::new() };
-        self.check(Consent::Privileged, state.privileged_changes(candidate), |open| {
+        self.check(state.privileged_changes(candidate), |open| {
             let message =
                 format!("this revision needs the privileged right to {}", open.join("; to "));
             Fault::new(ErrorCode::PrivilegedRequired, message).with("needs", "token")
         })
     }
 
-    /// Returns the flags of the apply. An itemised approval lets the decision list all guards that
-    /// are lost and all data that is shared, for [`Approved::check_guards_and_sharing`].
-    pub fn options(self, is_held: bool) -> Options {
-        let mut options = follows::options(self.approval, is_held);
-        options.drop_guards |= self.is_itemised;
-        options.share_data |= self.is_itemised;
-        options
-    }
-
     /// Checks the routes that lose an access rule, and the data that a second deployment would write.
     pub fn check_guards_and_sharing(self, decision: &Decision) -> Result<(), Fault> {
-        if !self.is_itemised {
-            return Ok(());
-        }
         let having = |is_wanted: fn(&Warning) -> bool| {
             Vec::from_iter(decision.warnings.iter().filter(|warning| is_wanted(warning)))
         };
@@ -121,9 +102,9 @@ impl<'a> Approved<'a> {
             Vec::from_iter(warnings.iter().map(|warning| warning.message.clone()))
         };
         let guards = having(Warning::has_lost_guard);
-        self.check(Consent::DropGuards, messages(&guards), ask_to_drop_guards)?;
+        self.check(messages(&guards), ask_to_drop_guards)?;
         let shared = having(Warning::asks_to_share_data);
-        self.check(Consent::ShareData, messages(&shared), |open| {
+        self.check(messages(&shared), |open| {
             sharing_question(&Fault { message: open.join("; "), ..shared[0].clone() })
         })
     }
@@ -131,14 +112,9 @@ impl<'a> Approved<'a> {
     /// `ask` builds a refusal that lists the given items in their order.
     fn check<Item: ToString>(
         self,
-        consent: Consent,
         mut items: Vec<Item>,
         ask: impl FnOnce(&[Item]) -> Fault,
     ) -> Result<(), Fault> {
-        if !self.is_itemised {
-            let is_approved = items.is_empty() || self.approval.allows(consent);
-            return if is_approved { Ok(()) } else { Err(ask(&items)) };
-        }
         items.retain(|item| !self.approval.covers(&item.to_string()));
         if items.is_empty() {
             return Ok(());

@@ -14,7 +14,7 @@ use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use std::collections::BTreeMap;
 
-const KIB: usize = 1 << 10;
+pub(crate) const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 /// One argument or variable may have 32 pages, with its final NUL. Pages have 4 KiB on x86-64.

@@ -172,7 +172,7 @@ fn no_result() -> Fault {
     Fault::new(ErrorCode::Internal, "the compiler returned neither a spec nor an error")
 }
 
-/// Removes inline secrets. Without mounted files, the document stays exactly as older nodes store it.
+/// Removes inline secrets. Without mounted files, the document stays as earlier revisions have it.
 fn storable(spec: &DeploymentSpec, compose: String) -> String {
     if spec.files().next().is_none() {
         return compose;

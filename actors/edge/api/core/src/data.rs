@@ -58,7 +58,7 @@ use crate::warning_kind::WarningKind;
 use data_owner::Writers;
 use jaco_endpoints::view::{VolumeChoice, Warning};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use left_data::NewMounts;
 
 pub(crate) use changes::{list_changes, list_rollback_changes};
@@ -80,10 +80,7 @@ pub(crate) fn adopt(
     spec: &mut DeploymentSpec,
 ) -> Result<Vec<Warning>, Undecided> {
     let state = &*facts.state;
-    let mut unsearched = Vec::new();
-    if state.feature_level() >= level::COMPOSE {
-        unsearched = adopt_existing(request, facts, spec)?;
-    }
+    let unsearched = adopt_existing(request, facts, spec)?;
     if adoption::is_unmatched(state, spec, request.project.volumes) {
         let compose_keys = spec.volumes.keys().cloned().collect();
         let search = facts.search(InventoryRequest { compose_keys, ..Default::default() })?;
@@ -102,10 +99,7 @@ fn adopt_existing(
     let rights = &request.requester.rights;
     let choice = request.project.volumes;
     let mut candidates = adoption::new_volumes(state, spec, &request.project);
-    let mut slot_candidates = Vec::new();
-    if state.feature_level() >= level::MOUNT_TEMPLATES {
-        slot_candidates = adoption::new_slot_volumes(state, spec);
-    }
+    let slot_candidates = adoption::new_slot_volumes(state, spec);
     state.check_reach(rights, spec)?;
     adoption::check_permitted(state, rights, spec, &candidates, choice)?;
 

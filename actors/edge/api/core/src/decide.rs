@@ -31,7 +31,7 @@ use crate::{
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::spec::{DeploymentSpec, FailureAction};
-use jaco_model::{DeploymentName, Fault, level};
+use jaco_model::{DeploymentName, Fault};
 use jaco_queries::closed_routes;
 use jaco_state::State;
 
@@ -82,7 +82,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     data::settle_constraints(state, &mut spec);
 
     let given_up = data::given_up(request, state)?;
-    let mut command = command(request, state, spec, &pins);
+    let mut command = command(request, spec, &pins);
     findings.objections.extend(entry_size::check(&command).err());
     files::check_writes(state, &command, &mut findings);
     findings.stop_if_opposed(options)?;
@@ -144,22 +144,16 @@ fn pause_instead_of_rolling_back(spec: &mut DeploymentSpec) {
     }
 }
 
-/// Builds the command without the fields that older nodes would drop, which would make their state
-/// hash differ.
-fn command(request: &Request, state: &State, spec: DeploymentSpec, pins: &Pins) -> ApplyDeployment {
+fn command(request: &Request, spec: DeploymentSpec, pins: &Pins) -> ApplyDeployment {
     let Request { compiled, options, .. } = request;
-    let mut origin = options.origin.clone();
-    if state.feature_level() < level::COMPOSE {
-        origin.repository.clear();
-    }
     ApplyDeployment {
         spec,
         documents: compiled.documents.clone(),
         images: pins.by_service(),
         expected_revision: options.expected_revision,
-        origin,
+        origin: options.origin.clone(),
         privileged: compiled.privileged.clone(),
-        discard_writes: options.discard_writes && state.feature_level() >= level::WRITTEN_FILES,
+        discard_writes: options.discard_writes,
         restores: Vec::new(),
         followed: None,
         upgrade: None,

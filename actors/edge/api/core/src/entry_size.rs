@@ -2,11 +2,10 @@
 //!
 //! Raft would refuse it too, but only after its files and images were copied, and never in a plan.
 
+use crate::argument_limits::KIB;
 use jaco_codec::entry::{ENTRY_MAX, least_size};
 use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::{ErrorCode, Fault};
-
-const KIB: usize = 1 << 10;
 
 pub(crate) fn check(apply: &ApplyDeployment) -> Result<(), Fault> {
     let size = least_size(&Command::Apply(Box::new(apply.clone())))

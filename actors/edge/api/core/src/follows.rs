@@ -5,9 +5,9 @@ use jaco_endpoints::view::{
     DocumentsRequest, PathKind, ProjectFiles, ResolveImage, VolumeChoice, Warning,
 };
 use jaco_model::command::{ApplyDeployment, FollowFinding};
-use jaco_model::entity::{Approval, Consent, DataChoice, Follow, RevisionRecord};
+use jaco_model::entity::{Approval, DataChoice, Follow, RevisionRecord};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::{State, UpdateBackups};
 
 /// The most paths that a follow names as not deployed.
@@ -28,7 +28,7 @@ pub fn confine(documents: DocumentsRequest) -> DocumentsRequest {
 }
 
 /// Returns the flags of a follow's apply. One that `is_held` only compares.
-pub(crate) fn options(approval: &Approval, is_held: bool) -> Options {
+pub fn options(approval: &Approval, is_held: bool) -> Options {
     let restore_from = approval.choices.iter().find_map(|choice| match choice {
         DataChoice::RestoreFrom(target) => Some(target.clone()),
         DataChoice::AdoptVolumes
@@ -38,8 +38,9 @@ pub(crate) fn options(approval: &Approval, is_held: bool) -> Options {
     });
     Options {
         discard_writes: approval.choices.contains(&DataChoice::DiscardWrites),
-        drop_guards: approval.allows(Consent::DropGuards),
-        share_data: approval.allows(Consent::ShareData),
+        // The decision lists each lost guard and all shared data, and the approval must cover those.
+        drop_guards: true,
+        share_data: true,
         restore_from,
         upgrade_data: approval.choices.contains(&DataChoice::UpgradeData),
         // Whoever has approved the upgrade has accepted its downtime.
@@ -65,14 +66,7 @@ pub fn changes_nothing(current: &RevisionRecord, command: &ApplyDeployment) -> b
 }
 
 /// Returns the paths in which a commit has files, while `spec` mounts a volume or a node's files.
-pub fn unfollowed_paths(
-    state: &State,
-    project: &ProjectFiles,
-    spec: &DeploymentSpec,
-) -> Vec<String> {
-    if state.feature_level() < level::UNFOLLOWED_PATHS {
-        return Vec::new();
-    }
+pub fn unfollowed_paths(project: &ProjectFiles, spec: &DeploymentSpec) -> Vec<String> {
     let bound = spec.bound_paths();
     let mut unfollowed = Vec::new();
     for (path, kind) in &project.paths {
@@ -115,9 +109,6 @@ pub fn await_backups(
     command: &ApplyDeployment,
 ) -> Option<FollowFinding> {
     let state = &*facts.state;
-    if state.feature_level() < level::COMMIT_BACKUPS {
-        return None;
-    }
     let current = state.current(&follow.deployment)?;
     let mut updated = Vec::new();
     for (service, pin) in &command.images {

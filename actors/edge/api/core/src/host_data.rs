@@ -18,7 +18,7 @@ pub use jaco_manifest::HostData;
 use jaco_model::access::Rights;
 use jaco_model::data::{self, PathType, declared_parts};
 use jaco_model::spec::{BindContent, DeploymentSpec, Mount, MountKind, ServiceMode, ServiceSpec};
-use jaco_model::{DeploymentName, NodeId, NodeName, level};
+use jaco_model::{DeploymentName, NodeId, NodeName};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub fn observed(
 ) -> Result<Option<HostData>, Undecided> {
     let state = &*facts.state;
     let Compiled { spec, doubtful_sources, .. } = compiled;
-    if doubtful_sources.is_empty() || state.feature_level() < level::OBSERVED_BINDS {
+    if doubtful_sources.is_empty() {
         return Ok(None);
     }
     // No node is asked for a path beyond the caller's reach. An apply only drops disabled services

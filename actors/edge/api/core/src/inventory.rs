@@ -57,7 +57,7 @@ pub struct Inventory {
     /// For each path that has one, such a directory at or below it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub untrusted_directories: BTreeMap<String, UntrustedDirectory>,
-    /// The real path of each source that can hold data; `None` from an older daemon.
+    /// The real path of each source that can hold data; `None` unless writers were requested.
     pub real_paths: Option<BTreeMap<String, String>>,
     pub writers: Vec<Writer>,
     /// A network that the proposed pool would hide, such as `10.70.0.0/16 on eth1`.
@@ -69,7 +69,7 @@ pub struct Inventory {
     /// The volumes that any cluster has made for the deployment, and the requested ones with their
     /// copies. Those that the state records as copies are left out.
     pub left_volumes: Vec<LeftVolume>,
-    /// `None` from an older daemon.
+    /// `None` unless requested.
     pub log_drivers: Option<LogDrivers>,
 }
 

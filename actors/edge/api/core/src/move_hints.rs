@@ -1,9 +1,9 @@
 //! Names `jaco move` in a plan or an apply, where a service is not placed as asked because of its data.
 
 use jaco_endpoints::view::PlanView;
+use jaco_model::NodeName;
 use jaco_model::entity::{MoveOptions, Replica};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{NodeName, level};
 use jaco_queries::check_move_unblocked;
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
@@ -15,9 +15,6 @@ pub(crate) fn add(
     absent: &BTreeSet<NodeName>,
     plan: &mut PlanView,
 ) {
-    if state.feature_level() < level::MOVES {
-        return;
-    }
     for unplaced in &mut plan.unplaced {
         let replica = state.replicas.get(unplaced.replica.as_str());
         unplaced.hint = replica.and_then(|replica| hint(state, spec, absent, replica));

@@ -19,7 +19,6 @@ use jaco_endpoints::invalid_field;
 use jaco_endpoints::view::MovePlanView;
 use jaco_model::command::NewMove;
 use jaco_model::entity::{DataOperation, GroupKey, MoveOptions, Node, Slot};
-use jaco_model::level::{self, Feature};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, ServiceName};
 use jaco_state::location::Location;
 use jaco_state::{DataGroup, State, host_of};
@@ -36,11 +35,6 @@ pub enum Intent<'a> {
     /// This move is in progress, and the request names no other node.
     Follow(&'a DataOperation),
     Start,
-}
-
-/// Fails unless all members know moves. It comes before the first call to another node.
-pub fn check_level(state: &State) -> Result<(), Fault> {
-    Feature { level: level::MOVES, name: "a move of data" }.check(state.feature_level())
 }
 
 /// Validates the choices of a request.

@@ -4,7 +4,7 @@ use jaco_endpoints::view::{PathKind, ProjectFiles, Warning};
 use jaco_manifest::{ClusterContext, HostData};
 use jaco_model::entity::{GroupKey, Node, NodeStatus};
 use jaco_model::spec::{BoundPath, DeploymentSpec, ServiceSpec};
-use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Revision, level};
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Revision};
 use jaco_state::State;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,7 +108,7 @@ pub(crate) fn bindings<'a>(
 /// absolute path. The nodes' records stand in for revisions that are no longer kept.
 pub(crate) fn places(state: &State, name: &DeploymentName) -> BTreeMap<String, BoundPath> {
     let mut places = BTreeMap::new();
-    if state.feature_level() < level::MOVES || state.current(name).is_none() {
+    if state.current(name).is_none() {
         return places;
     }
     for (path, at) in bindings(state, name).flatten() {

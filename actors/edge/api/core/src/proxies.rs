@@ -4,9 +4,9 @@
 //! replace a container. So colleagues with different settings do not undo each other's applies.
 
 use jaco_endpoints::view::ProjectFiles;
+use jaco_model::ServiceName;
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::{ContainerSpec, DeploymentSpec, ServiceSpec};
-use jaco_model::{ServiceName, level};
 use jaco_state::{State, spec_hash};
 use std::collections::BTreeMap;
 
@@ -35,9 +35,6 @@ pub(crate) fn renew(
     pins: &BTreeMap<ServiceName, ImagePin>,
     caller: &ProjectFiles,
 ) {
-    if state.feature_level() < level::PROXIES {
-        return;
-    }
     let is_new = |name: &ServiceName| {
         let Some(current) = state.current(&spec.name) else { return true };
         caller.renew_proxies || hash(&current.spec, &current.images, name) != hash(spec, pins, name)

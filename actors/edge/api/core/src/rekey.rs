@@ -12,7 +12,7 @@ use jaco_endpoints::invalid_field;
 use jaco_endpoints::view::{RekeyMember, RekeyPlanView, RekeyRemoval, RekeyRequest, Warning};
 use jaco_model::command::{Command, Envelope, NewKeys};
 use jaco_model::entity::{ClusterCaPem, Leaving, Node, NodeStatus, RecoveryKind};
-use jaco_model::{ErrorCode, Fault, NodeId, NodeName, RequestId, WallMs, level, prose};
+use jaco_model::{ErrorCode, Fault, NodeId, NodeName, RequestId, WallMs, prose};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -71,18 +71,9 @@ impl<'a> Rekeying<'a> {
     }
 
     fn check(&self) -> Result<(), Fault> {
-        self.check_level()?;
         self.check_none_is_named_twice()?;
         self.check_hosts_are_known()?;
         self.check_this_node_stays()
-    }
-
-    fn check_level(&self) -> Result<(), Fault> {
-        let hint = "`jaco node remove --force HOST` shuts a host out now. When all other nodes run \
-                    this version, `jaco cluster feature raise` allows a rekey, but ends the way back \
-                    to the older version";
-        let feature = level::Feature { level: level::REKEY, name: "a rekey" };
-        feature.check(self.state.feature_level()).map_err(|fault| fault.with("hint", hint))
     }
 
     fn check_none_is_named_twice(&self) -> Result<(), Fault> {

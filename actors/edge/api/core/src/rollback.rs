@@ -14,7 +14,7 @@ use jaco_endpoints::view::{PreviewView, RollbackRequest, Warning};
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Reply, Rollback};
 use jaco_model::entity::RevisionRecord;
-use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision};
 use jaco_queries::earlier_versions;
 use jaco_reports::rollback_warnings;
 use jaco_state::{Candidate, State};
@@ -44,7 +44,7 @@ pub fn decide(
         deployment: deployment.clone(),
         to: request.to.map(Revision),
         cause: None,
-        discard_writes: request.discard_writes && state.feature_level() >= level::WRITTEN_FILES,
+        discard_writes: request.discard_writes,
         expected_revision: request.expect_revision.map(Revision),
         restore_data: None,
     };
@@ -130,7 +130,7 @@ pub fn earlier_version_warnings(state: &State, deployment: &DeploymentName) -> V
     earlier_versions(state, current).into_iter().map(warning).collect()
 }
 
-/// Checks the rules that the state machine applies only from a later feature level.
+/// Checks the privileged right, because the trial of the command has all rights.
 fn check_privileges(
     state: &State,
     rights: &Rights,

@@ -19,7 +19,7 @@ use jaco_endpoints::{
 };
 use jaco_model::command::{Command, NodeAction};
 use jaco_model::entity::{Capacity, Defect, Leaving, Node, Role};
-use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_reports::is_drained;
 use jaco_state::State;
 use std::future::ready;
@@ -66,12 +66,7 @@ impl Handle for IssueJoinToken {
             let message = "the lifetime of a join token must be above 0 and at most 30 days";
             return Err(invalid_field("ttl", "range", message).into());
         }
-        // Without a receipt, a retry cannot find the first token, and gets a new one.
-        let request = if api.state()?.feature_level() >= level::RECEIPTS {
-            request.with_body(&self.body)
-        } else {
-            RequestContext::new(request.caller)?
-        };
+        let request = request.with_body(&self.body);
         let prepare = async {
             let seed = random_id()?;
             let (view, command) = api.backend.join_token(seed, ttl).await?;

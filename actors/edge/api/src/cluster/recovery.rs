@@ -11,9 +11,9 @@ use jaco_endpoints::view::{
     BackupRow, BackupView, JoinView, RecoveryView, ResumedView, UploadedBackupView,
 };
 use jaco_endpoints::{DiscardLog, RecoverCluster, ResumeCluster, TakeBackup, UploadBackup};
+use jaco_model::NodeId;
 use jaco_model::command::Command;
 use jaco_model::entity::{BackupSchedule, ClusterBackup, Node};
-use jaco_model::{NodeId, level};
 use jaco_reports::cluster_backup_status;
 use jaco_state::State;
 use std::sync::Arc;
@@ -54,8 +54,7 @@ impl Handle for UploadBackup {
 
 /// Audits a whole backup, if the cluster can write. The backup is valid without the event.
 async fn record(api: &Api, request: &RequestContext, view: &BackupView) {
-    let is_known = api.state().is_ok_and(|state| state.feature_level() >= level::RECOVERY);
-    if !is_known || view.stale {
+    if api.state().is_err() || view.stale {
         return;
     }
     let Some(node) = own_node(api) else { return };
@@ -87,7 +86,7 @@ impl Handle for ResumeCluster {
 }
 
 /// Lists the schedules for a caller that reads all deployments, which an error may name. This node's
-/// row is current also without a leader and below feature level 6.
+/// row is current also without a leader.
 pub(crate) fn backup_rows(api: &Api, state: &State, caller: &Caller) -> Vec<BackupRow> {
     let me = own_node(api);
     let row = |node: &Arc<Node>| {

@@ -11,7 +11,7 @@ use jaco_inspect::InventoryRequest;
 use jaco_model::command::Command;
 use jaco_model::entity::{ClusterMeta, Ipam, NodeStatus, SecretSetting, SettingText};
 use jaco_model::spec::EntrySettings;
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,9 +37,6 @@ impl Handle for ChangeSettings {
 async fn prepare(api: &Api, params: ChangeSettingsRequest) -> ApiResult<(Command, SettingsView)> {
     let before = api.state()?;
     let requested = Vec::from_iter(params.keys().cloned());
-    for feature in requested.iter().filter_map(|key| level::needed_by_setting(key)) {
-        feature.check(before.feature_level())?;
-    }
     let ChangeSettingsRequest { set, secrets, remove } = params;
     let removed = remove.iter().map(|key| (key, None));
     for (key, value) in set.iter().map(|(key, value)| (key, Some(value.as_str()))).chain(removed) {
@@ -134,11 +131,6 @@ fn show(api: &Api, state: &State) -> ApiResult<SettingsView> {
         let updated_at = Some(rfc3339(secret.updated_at));
         let shown = SettingView { updated_at, ..SettingView::live(&secret.type_name, "cluster") };
         view.settings.insert(key.clone(), shown);
-    }
-    if state.feature_level() < level::SECRET_SETTINGS {
-        for (key, setting) in &mut view.settings {
-            setting.at_restart |= key.starts_with("acme_");
-        }
     }
     Ok(view)
 }

@@ -134,7 +134,6 @@ impl Wanted {
     async fn find(api: &Api, deployment: &str, request: &MoveRequest) -> ApiResult<Wanted> {
         let options = moves::options(request.max_downtime_ms, request.discard_writes)?;
         let visible = api.read(true).await?;
-        moves::check_level(&visible)?;
         let MoveRequest { service, replica, to, .. } = request;
         let find = |replica| groups::find(&visible, deployment, service, replica);
         // Only the search without a replica tells a service without data from a wrong replica.

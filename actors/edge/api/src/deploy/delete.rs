@@ -14,7 +14,7 @@ use jaco_model::command::Command;
 use jaco_model::data::declared_parts;
 use jaco_model::entity::{PartKind, Role};
 use jaco_model::name::is_deployment_name;
-use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_queries::closed_routes;
 use jaco_reports::nodes_to_clear;
 use jaco_state::{State, UnusedAnonymous, host_of};
@@ -74,8 +74,7 @@ async fn prepare_erasure(
     let message = format!("there is no deployment named \"{name}\"");
     let mut fault = Fault::new(ErrorCode::DeploymentNotFound, message).with_deployment(name);
     let deployment = DeploymentName::new(name);
-    let erases = state.feature_level() >= level::LOG_ERASURES
-        && is_deployment_name(name)
+    let erases = is_deployment_name(name)
         && request.caller.rights.deploys(&deployment)
         && may_have_kept_logs(api, state, &deployment).await;
     if !erases {

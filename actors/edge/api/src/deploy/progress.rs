@@ -5,11 +5,14 @@ use crate::server::context::Api;
 use jaco_endpoints::view::{Exemption, ServiceProgress, WaitFor};
 use jaco_model::entity::{InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{Fault, Millis};
+use jaco_model::{Fault, Millis, ServiceName};
 use jaco_reports::{Goal, awaited_route_port, waiver_of};
-use jaco_state::{Assessment, RecentCrashes, State, Verdict, host_of, wanted_count};
-use jaco_why::describe_crashes;
+use jaco_state::{Assessment, State, Verdict, host_of, wanted_count};
+use jaco_why::crash_loop_fault;
 use std::collections::BTreeMap;
+
+/// The crash loop of each service that a wait has to outlast.
+pub(crate) type CrashLoops = BTreeMap<ServiceName, Fault>;
 
 /// Returns the progress of the goal's services. `stale` is the reason why `state` may be out of
 /// date.
@@ -17,6 +20,7 @@ pub(crate) fn service_progress(
     api: &Api,
     state: &State,
     goal: Goal<'_>,
+    crash_loops: &CrashLoops,
     stale: Option<&Fault>,
 ) -> Vec<ServiceProgress> {
     let Some(deployment) = state.deployments.get(goal.deployment) else { return Vec::new() };
@@ -61,7 +65,7 @@ pub(crate) fn service_progress(
             view.doing.push(format!("{n} {}", what.text));
         }
         let awaited_port = awaited_route_port(state, goal.deployment, &service.name);
-        if let Some(fault) = awaited_port.or_else(|| awaited_recovery(api, state, goal, service)) {
+        if let Some(fault) = awaited_port.as_ref().or(crash_loops.get(&service.name)) {
             with_message.push(view.doing.len());
             view.doing.push(format!("waiting: {}", fault.message));
         }
@@ -77,25 +81,20 @@ pub(crate) fn service_progress(
     goal.services(state).map(progress).collect()
 }
 
-/// Returns a crash loop that keeps a service from being healthy although its replicas run. No other
-/// goal waits for that, or an apply that mends the program would take minutes to succeed.
-pub(crate) fn awaited_recovery(
-    api: &Api,
-    state: &State,
-    goal: Goal<'_>,
-    service: &ServiceSpec,
-) -> Option<Fault> {
+/// Returns the crash loops that keep services from being healthy although their replicas run. No
+/// other goal waits for that, or an apply that mends the program would take minutes to succeed.
+pub(crate) fn awaited_recoveries(api: &Api, state: &State, goal: Goal<'_>) -> CrashLoops {
     if goal.condition != WaitFor::Healthy {
-        return None;
+        return CrashLoops::new();
     }
     let now = api.backend.cluster_time();
-    state.replicas_of(&(goal.deployment.clone(), service.name.clone())).find_map(|replica| {
-        let crashes = state.recent_crashes(replica, now).filter(RecentCrashes::is_loop)?;
-        let message = format!("{} {}", replica.id, describe_crashes(state, &crashes));
-        let hint = format!("`jaco why {}` has the details", replica.id);
-        let fault = Fault::new(crashes.last.fault.code, message).with("hint", hint);
-        Some(fault.with_service(&service.name).with("replica", &replica.id))
-    })
+    let of_service = |service: &ServiceSpec| {
+        let key = (goal.deployment.clone(), service.name.clone());
+        let fault =
+            state.replicas_of(&key).find_map(|replica| crash_loop_fault(state, replica, now))?;
+        Some((service.name.clone(), fault))
+    };
+    goal.services(state).filter_map(of_service).collect()
 }
 
 /// Returns the service's `monitor` if the goal waits for an update to a new version.

@@ -2,7 +2,7 @@
 
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
-use crate::server::response::{ApiResult, invalid_field};
+use crate::server::response::{ApiResult, invalid_field, unexpected_reply};
 use actix_web::web::Bytes;
 use jaco_endpoints::view::{ObjectRequest, ObjectView, RemovedView};
 use jaco_endpoints::{
@@ -111,9 +111,8 @@ async fn create(
 ) -> ApiResult<ObjectView> {
     let request = request.with_body(&body);
     let ObjectRequest { content, labels, .. } = body;
-    let change =
-        ResourceChange::CreateObject { key: key.clone(), content: content.clone(), labels };
-    store(api, &key, &request, &content, change).await
+    let change = ResourceChange::CreateObject { key, content: content.clone(), labels };
+    store(api, &request, &content, change).await
 }
 
 async fn rotate(
@@ -130,9 +129,8 @@ async fn rotate(
         return Err(invalid_field("revoke", "conflict", message).into());
     }
     let roll = !no_roll;
-    let change =
-        ResourceChange::RotateObject { key: key.clone(), content: content.clone(), roll, revoke };
-    store(api, &key, &request, &content, change).await
+    let change = ResourceChange::RotateObject { key, content: content.clone(), roll, revoke };
+    store(api, &request, &content, change).await
 }
 
 async fn remove(
@@ -150,7 +148,6 @@ async fn remove(
 /// Proposes a change that gives an object this `content`, and returns the object.
 async fn store(
     api: &Api,
-    key: &ObjectKey,
     request: &RequestContext,
     content: &ContentId,
     change: ResourceChange,
@@ -160,12 +157,8 @@ async fn store(
         accept(api, content).await.map(|()| (change.into(), ()))
     };
     let (reply, (), work) = api.disrupt(request, prepare).await?;
-    let stored = match reply {
-        Reply::Stored { object, users } => view(&object, &users),
-        // Below feature level 6, the reply is empty.
-        _ => inspect(api, key)?,
-    };
-    Ok(ObjectView { work, ..stored })
+    let Reply::Stored { object, users } = reply else { return Err(unexpected_reply()) };
+    Ok(ObjectView { work, ..view(&object, &users) })
 }
 
 /// Checks the size of a value, and replicates it to a second node.

@@ -3,7 +3,7 @@
 mod failure;
 
 use crate::deploy::deployments::deployment_state;
-use crate::deploy::progress::{awaited_recovery, service_progress};
+use crate::deploy::progress::{awaited_recoveries, service_progress};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
@@ -107,19 +107,14 @@ impl Watcher {
         Goal { deployment: &self.name, service: self.service.as_ref(), condition: self.query.goal }
     }
 
-    fn crash_loop(&self, state: &State) -> Option<Fault> {
-        let goal = self.goal();
-        goal.services(state).find_map(|service| awaited_recovery(&self.api, state, goal, service))
-    }
-
-    fn is_reached(&self, state: &State) -> bool {
-        self.goal().is_reached(state) && self.crash_loop(state).is_none()
-    }
-
     /// Returns the state to judge, and the reason if it may be out of date. A goal that seems
     /// reached is checked again after a linearizable read, which fails without a majority.
     async fn confirm(&self, state: Arc<State>) -> (Arc<State>, Option<Fault>) {
-        if self.query.goal == WaitFor::Deleted || !self.is_reached(&state) {
+        let goal = self.goal();
+        let seems_reached = goal.condition != WaitFor::Deleted
+            && goal.is_reached(&state)
+            && awaited_recoveries(&self.api, &state, goal).is_empty();
+        if !seems_reached {
             return self.api.shown(state);
         }
         match self.api.backend.read().await {
@@ -143,12 +138,14 @@ impl Watcher {
         self.has_seen_deletion |= !is_live;
         let Some(deployment) = deployment else { return self.check_gone(state) };
         let status = deployment_state(&self.api, state, &deployment.name);
-        let mut services = service_progress(&self.api, state, self.goal(), stale.as_ref());
+        let crash_loops = awaited_recoveries(&self.api, state, self.goal());
+        let mut services =
+            service_progress(&self.api, state, self.goal(), &crash_loops, stale.as_ref());
         if stale.is_none() {
             if let Some(error) = self.failure(state, deployment) {
                 return Check::End(self.failed(state, error, deployment, services));
             }
-            if self.is_reached(state) {
+            if self.goal().is_reached(state) && crash_loops.is_empty() {
                 if let Some(error) = self.rolled_back.take() {
                     return Check::End(self.failed(state, error, deployment, services));
                 }
@@ -175,7 +172,7 @@ impl Watcher {
                 let error = self.timeout_fault(&awaited, stale);
                 return Check::End(self.ended(state, error, deployment, services));
             }
-            let obstacle = self.goal().obstacle(state).or_else(|| self.crash_loop(state));
+            let obstacle = self.goal().obstacle(state).or_else(|| crash_loops.into_values().next());
             let error = self.timeout_fault(&awaited, obstacle);
             return Check::End(self.failed(state, error, deployment, services));
         }

@@ -12,7 +12,6 @@ use jaco_git_core::{Url, check_branch};
 use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::{Command, FollowChange};
 use jaco_model::entity::{Follow, FollowProject, FollowSettings, FollowSource};
-use jaco_model::level::{self, Feature};
 use jaco_model::spec::OBJECT_MAX;
 use jaco_model::{ContentId, ErrorCode, Fault, Millis};
 use serde::Serialize;
@@ -70,7 +69,6 @@ async fn complete(
     mut wanted: FollowRequest,
 ) -> ApiResult<FollowRequest> {
     let state = cluster.read(true).await?;
-    Feature { level: level::FOLLOWS, name: "a follow" }.check(state.feature_level())?;
     // The user of an HTTP URL may be a token.
     wanted.url = wanted.url.parse::<Url>()?.without_user().to_string();
     check_branch(&wanted.branch)?;

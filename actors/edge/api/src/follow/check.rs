@@ -101,13 +101,12 @@ impl RunningCheck {
         state.checked_follow(&follow.deployment, basis, cluster.backend.cluster_time())?;
         let project = documents.project.clone().unwrap_or_default();
         if follow.hold.is_none() && follow.tried.as_ref() == Some(&result) {
-            let unfollowed =
-                follows::unfollowed_paths(&state, &project, &self.current(&state)?.spec);
+            let unfollowed = follows::unfollowed_paths(&project, &self.current(&state)?.spec);
             return Ok(Some(follows::repeated_finding(&follow, result, unfollowed)));
         }
         let is_held = state.is_follow_held(&follow.deployment);
         let approval = follow.approval_of(&result);
-        let approved = Approved::new(&state, &approval);
+        let approved = Approved::new(&approval);
         if !is_held {
             approved.check_routes(&self.route_risks())?;
         }
@@ -115,7 +114,7 @@ impl RunningCheck {
             project.followed = true;
             project.volumes = follows::volume_choice(&approval);
         }
-        let options = Options { origin, ..approved.options(is_held) };
+        let options = Options { origin, ..follows::options(&approval, is_held) };
         let rights = approval.widen(&follow.settings.rights);
         let request = RequestContext::new(Caller { rights, ..self.caller() })?;
         let decided = gather::decide(cluster, &request.caller, documents, options, Goal::Act).await;
@@ -124,7 +123,7 @@ impl RunningCheck {
             error
         })?;
         let current = self.current(&facts.state)?;
-        let unfollowed = follows::unfollowed_paths(&state, &project, &decision.command.spec);
+        let unfollowed = follows::unfollowed_paths(&project, &decision.command.spec);
         if is_held && follows::changes_nothing(current, &decision.command) {
             return Ok(Some(FollowFinding::Matches { result, unfollowed }));
         }

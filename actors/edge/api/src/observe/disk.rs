@@ -27,11 +27,7 @@ impl Handle for GetDisk {
 }
 
 fn not_measured(host: &str, fault: &Fault) -> Fault {
-    let reason = match fault.code {
-        ErrorCode::VersionSkew => "its daemon is older than release 0.9; upgrade it",
-        _ => fault.message.as_str(),
-    };
-    Fault::new(fault.code, format!("cannot measure the disk of {host}: {reason}"))
+    Fault::new(fault.code, format!("cannot measure the disk of {host}: {}", fault.message))
         .with_host(host)
         .with("hint", format!("on {host}, `sudo du -xhd2 /var/lib` shows the large directories"))
 }

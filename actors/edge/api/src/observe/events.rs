@@ -12,7 +12,7 @@ use futures_util::{StreamExt, stream};
 use jaco_endpoints::{EventPage, EventView, EventsQuery, ListEvents};
 use jaco_model::access::Rights;
 use jaco_model::entity::{ClusterEvent, EventId, EventType};
-use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_state::State;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ impl Handle for ListEvents {
         api: Arc<Api>,
         request: RequestContext,
     ) -> ApiResult<Watched<EventPage, EventPage>> {
-        require_level(&*api.state()?)?;
+        api.state()?;
         let follows = self.query.follow;
         let mut reader = Reader::new(self.query, request.caller.rights)?;
         reader.check_start(&api).await?;
@@ -43,18 +43,6 @@ impl Handle for ListEvents {
         });
         Ok(Watched::Stream(stream::iter([first]).chain(later).boxed_local()))
     }
-}
-
-fn require_level(state: &State) -> Result<(), Fault> {
-    let needed = level::EVENTS;
-    let level = state.feature_level();
-    if level >= needed {
-        return Ok(());
-    }
-    let message = format!("events need feature level {needed}, and the cluster has {level}");
-    let version = level::first_version(needed);
-    let hint = format!("when all members run {version}: jaco cluster feature raise");
-    Err(Fault::new(ErrorCode::VersionSkew, message).with("hint", hint))
 }
 
 /// A caller's selection of events, and its position among them.

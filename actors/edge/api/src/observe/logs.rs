@@ -64,9 +64,9 @@ impl Handle for GetLogs {
     }
 }
 
-/// Reduces an event to the two kinds of items that every client can decode.
+/// Reduces an event to the two kinds of items that `GetLogs` has.
 fn item(event: LogEvent, is_followed: bool) -> Option<LogItem> {
-    // An error would make a client before 0.6 exit with 1 after the kept lines of a container.
+    // Clients stop reading at an error, so they would lose the kept lines of a container.
     if !is_followed && matches!(event, LogEvent::Gap(_)) {
         return None;
     }

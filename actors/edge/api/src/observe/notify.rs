@@ -6,21 +6,16 @@ use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, not_found};
 use futures_util::future::join_all;
 use jaco_endpoints::{ChannelTestView, TestChannels};
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use jaco_queries::cluster_channels;
 use std::sync::Arc;
 
-const CLUSTER_HINT: &str =
+const HINT: &str =
     "set a channel for all nodes: jaco cluster set 'notify.NAME={type: slack, url_file: FILE}'";
-/// The hint for a cluster whose feature level has no secret settings.
-const FILE_HINT: &str =
-    "put the same `notify:` in jacod.yaml of every node, and run `systemctl reload jaco` there";
 
 impl Handle for TestChannels {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ChannelTestView> {
         let state = api.state()?;
-        let has_secret_settings = state.feature_level() >= level::SECRET_SETTINGS;
-        let hint = if has_secret_settings { CLUSTER_HINT } else { FILE_HINT };
         let only = self.body.channel.as_deref();
         let Membership::Member { node: me, .. } = api.membership.borrow().clone() else {
             return Err(api.catching_up());
@@ -30,7 +25,7 @@ impl Handle for TestChannels {
         if !own.keys().any(|name| only.is_none_or(|only| only == name)) {
             let name = only.unwrap_or_default();
             let message = format!("{node} has no alert channel {name}").trim_end().to_owned();
-            let fault = not_found("channel", name, message).with("hint", hint);
+            let fault = not_found("channel", name, message).with("hint", HINT);
             return Err(fault.suggesting(name, own.keys().map(String::as_str)).into());
         }
         let channels = api.backend.test_channels(only).await;
@@ -53,12 +48,9 @@ impl Handle for TestChannels {
                     }
                     warnings.extend(
                         differences(&own, &theirs, only).map(|what| {
-                            about(ErrorCode::ValidationFailed, what).with("hint", hint)
+                            about(ErrorCode::ValidationFailed, what).with("hint", HINT)
                         }),
                     )
-                }
-                Err(fault) if fault.code == ErrorCode::VersionSkew => {
-                    warnings.push(about(fault.code, "is too old to send alerts".to_owned()));
                 }
                 Err(fault) => {
                     warnings.push(about(fault.code, format!("was not checked: {}", fault.message)));

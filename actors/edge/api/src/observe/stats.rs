@@ -73,11 +73,7 @@ fn row(instance: &Instance, host: &str, usages: &Usages) -> Option<ReplicaStats>
 }
 
 fn explain(fault: &Fault, host: &str, replicas: usize) -> Fault {
-    let reason = match fault.code {
-        ErrorCode::VersionSkew => "its daemon is too old to measure; upgrade it",
-        _ => fault.message.as_str(),
-    };
     let noun = if replicas == 1 { "replica" } else { "replicas" };
-    let message = format!("no reading of {replicas} {noun} on {host}: {reason}");
+    let message = format!("no reading of {replicas} {noun} on {host}: {}", fault.message);
     Fault::new(fault.code, message).with_host(host)
 }

@@ -40,9 +40,6 @@ impl Handle for GetUsage {
                     if excerpt.is_over_limit {
                         errors.push(over_limit(&host, request.of));
                     }
-                    if excerpt.is_too_short_for(window) {
-                        errors.push(only_an_hour(&host));
-                    }
                     excerpts.insert(host, excerpt);
                 }
                 Err(fault) => errors.push(missing(&host, &fault)),
@@ -106,16 +103,7 @@ fn unreachable_node() -> Fault {
 }
 
 fn missing(host: &str, fault: &Fault) -> Fault {
-    let reason = match fault.code {
-        ErrorCode::VersionSkew => "its daemon is too old to keep any; upgrade it",
-        _ => fault.message.as_str(),
-    };
-    Fault::new(fault.code, format!("no figures from {host}: {reason}")).with_host(host)
-}
-
-fn only_an_hour(host: &str) -> Fault {
-    let message = format!("{host} keeps only the last hour: its daemon is too old; upgrade it");
-    Fault::new(ErrorCode::VersionSkew, message).with_host(host)
+    Fault::new(fault.code, format!("no figures from {host}: {}", fault.message)).with_host(host)
 }
 
 fn over_limit(host: &str, kind: UsageKind) -> Fault {

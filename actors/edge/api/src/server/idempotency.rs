@@ -11,7 +11,7 @@ use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use jaco_kit::task;
 use jaco_model::command::{Command, Envelope, Receipt, Reply};
-use jaco_model::{ErrorCode, Fault, RequestId, WallMs, level};
+use jaco_model::{ErrorCode, Fault, RequestId, WallMs};
 use jaco_state::{RequestRecord, State};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -52,9 +52,7 @@ impl Cluster {
         }
         let outcome = async {
             let (command, response) = prepare.await?;
-            // Older members would drop the receipt, and their state hash would differ.
-            let is_stored = self.state()?.feature_level() >= level::RECEIPTS;
-            let receipt = if is_stored { receipt(request, &response) } else { None };
+            let receipt = receipt(request, &response);
             let envelope = Envelope { receipt, ..self.envelope(request, command) };
             Ok((self.commit(request.trace, envelope).await?, response))
         };

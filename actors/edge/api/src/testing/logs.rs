@@ -3,7 +3,9 @@
 
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::view::LogLine;
-use jaco_inspect::{Found, ListKeptLogs, ListedLog, LogEntries, LogNodes, SearchLog, Selection};
+use jaco_inspect::{
+    Found, LineFilter, ListKeptLogs, ListedLog, LogEntries, LogNodes, SearchLog, Selection,
+};
 use jaco_model::entity::Instance;
 use jaco_model::{Fault, InstanceId, NodeId};
 use jaco_peers::rpc::Items;
@@ -27,8 +29,12 @@ impl LogNodes for TestLogs {
     }
 
     fn search(&self, _: &NodeId, request: SearchLog) -> Items<Found> {
-        let SearchLog { key, instance, host, is_count, .. } = request;
+        let SearchLog { key, instance, host, selection, is_count, .. } = request;
         let text = instance.map(|instance| instance.id.to_string()).or(key.container).unwrap();
+        let filter = selection.grep.map(|pattern| LineFilter::new(&pattern).unwrap());
+        if !is_count && filter.is_some_and(|filter| !filter.is_match(&text)) {
+            return stream::empty().boxed();
+        }
         let found =
             if is_count { Found::Count(1) } else { Found::Line(line(&key.instance, &host, text)) };
         stream::iter([Ok(found)]).boxed()

@@ -155,9 +155,6 @@ async fn a_bad_request_changes_nothing() {
         assert!(fault.code == code && !format!("{fault:?}").contains("hush"), "{fault:?}");
     }
     assert!(server.daemon.state() == before);
-
-    server.daemon.change(|state| Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = 6);
-    assert_eq!(server.refusal(add(request())).await, ErrorCode::VersionSkew);
 }
 
 #[actix_web::test]

@@ -1,10 +1,10 @@
 //! Judges whether an alert is sent, whichever node is the leader.
 
-use super::{Channels, with_level_step};
+use super::Channels;
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Alerts;
+use jaco_model::NodeId;
 use jaco_model::prose::list;
-use jaco_model::{NodeId, level};
 use jaco_queries::cluster_channels;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,14 +27,14 @@ pub(super) fn advise(state: &State, answers: &BTreeMap<NodeId, Channels>) -> Vec
 
     let mut advice = Vec::new();
     if names.is_empty() && !by_host.is_empty() {
-        advice.push(no_channel(state));
+        advice.push(no_channel());
     }
     for name in &names {
         if cluster_channels(state).any(|(shared, _)| shared == name) {
             advice.extend(unopened_channel(name, &by_host));
             continue;
         }
-        advice.extend(lacking_channel(state, name, &by_host));
+        advice.extend(lacking_channel(name, &by_host));
         advice.extend(unreadable_channel(name, &by_host));
     }
     if !silent.is_empty() {
@@ -48,19 +48,15 @@ pub(super) fn advise(state: &State, answers: &BTreeMap<NodeId, Channels>) -> Vec
     advice
 }
 
-fn no_channel(state: &State) -> Advice {
+fn no_channel() -> Advice {
     let message = "There is no alert channel, so nobody is told when something fails.";
     let command = "jaco cluster set 'notify.ops={type: slack, url_file: slack.url}'";
     let instruction = "Add a channel (slack, discord, ntfy, webhook or email)";
-    let advice = with_level_step(Advice::to_do(Alerts, message), state, level::SECRET_SETTINGS);
+    let advice = Advice::to_do(Alerts, message);
     with_test_step(advice.step(instruction, [command]))
 }
 
-fn lacking_channel(
-    state: &State,
-    name: &str,
-    by_host: &BTreeMap<String, &Channels>,
-) -> Option<Advice> {
+fn lacking_channel(name: &str, by_host: &BTreeMap<String, &Channels>) -> Option<Advice> {
     let lacks = |channels: &Channels| {
         !channels.usable.contains(name) && !channels.unreadable.contains(name)
     };
@@ -71,7 +67,7 @@ fn lacking_channel(
     );
     let instruction = "On a node that has it, make that node's settings those of the cluster";
     let command = "sudo jaco cluster set -f /etc/jaco/jacod.yaml";
-    let advice = with_level_step(Advice::to_do(Alerts, message), state, level::SECRET_SETTINGS);
+    let advice = Advice::to_do(Alerts, message);
     Some(with_test_step(advice.step(instruction, [command])))
 }
 
@@ -92,8 +88,7 @@ fn unreadable_channel(name: &str, by_host: &BTreeMap<String, &Channels>) -> Opti
 
 fn no_answer(hosts: &[String]) -> Advice {
     let message = format!(
-        "The alert channels of {} are unknown, because a node that is down or too old cannot list \
-         them.",
+        "The alert channels of {} are unknown, because a node that is down cannot list them.",
         list(hosts)
     );
     Advice::not_checked(Alerts, message)

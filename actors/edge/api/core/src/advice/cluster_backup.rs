@@ -1,11 +1,11 @@
 //! Judges whether the cluster's own state has a backup.
 
-use super::{NEW_TARGET, with_level_step, with_target_step, writable_target};
+use super::{NEW_TARGET, with_target_step, writable_target};
 use crate::backups::node_of_target;
 use jaco_endpoints::view::AdviceTopic::ClusterBackup;
 use jaco_endpoints::view::{Advice, AdviceResult, BackupRow};
+use jaco_model::WallMs;
 use jaco_model::entity::{ClusterMeta, NodeStatus};
-use jaco_model::{WallMs, level};
 use jaco_state::State;
 
 /// The age up to which a backup counts.
@@ -132,8 +132,7 @@ fn with_schedule_steps(advice: Advice, state: &State) -> Advice {
     let advice = with_target_step(advice, state);
     let target = writable_target(state).unwrap_or(NEW_TARGET);
     let command = format!("jaco cluster set backup.schedule=@daily backup.to={target}");
-    let advice = with_level_step(with_key_step(advice, state), state, level::CLUSTER_BACKUPS);
-    advice.step("Add a schedule", [command])
+    with_key_step(advice, state).step("Add a schedule", [command])
 }
 
 /// Appends the step that creates the recovery key, unless the cluster has one.

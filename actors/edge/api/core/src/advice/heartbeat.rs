@@ -1,9 +1,7 @@
 //! Judges whether somebody is told when no node is left to send an alert.
 
-use super::with_level_step;
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Heartbeat;
-use jaco_model::level;
 use jaco_state::State;
 
 const SET_COMMAND: &str = "jaco cluster set 'heartbeat=URL'";
@@ -36,5 +34,5 @@ fn no_heartbeat(state: &State) -> Advice {
     };
     let instruction =
         "Create a check at Healthchecks or a push monitor in Uptime Kuma, and set its URL";
-    with_level_step(advice, state, level::HEARTBEAT).step(instruction, [SET_COMMAND])
+    advice.step(instruction, [SET_COMMAND])
 }

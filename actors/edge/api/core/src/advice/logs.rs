@@ -1,13 +1,12 @@
 //! Names the hosts and services whose log driver is not the one that their owner may expect.
 
-use super::with_level_step;
 use crate::{InventoryRequest, LogDrivers};
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Logs;
+use jaco_model::NodeId;
 use jaco_model::entity::{Instance, NodeStatus};
 use jaco_model::prose::list;
 use jaco_model::spec::Logging;
-use jaco_model::{NodeId, level};
 use jaco_queries::{prefers_host_log_driver, uses_host_log_driver};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +43,7 @@ pub(super) fn advise(state: &State, drivers: &BTreeMap<NodeId, LogDrivers>) -> V
         };
     }
     if !prefers_host_log_driver(state) {
-        return Vec::from_iter(overridden_drivers(state, &configured));
+        return Vec::from_iter(overridden_drivers(&configured));
     }
     let findings = [
         unconfigured_hosts(&unconfigured),
@@ -54,7 +53,7 @@ pub(super) fn advise(state: &State, drivers: &BTreeMap<NodeId, LogDrivers>) -> V
     findings.into_iter().flatten().collect()
 }
 
-fn overridden_drivers(state: &State, drivers: &BTreeSet<String>) -> Option<Advice> {
+fn overridden_drivers(drivers: &BTreeSet<String>) -> Option<Advice> {
     if drivers.is_empty() {
         return None;
     }
@@ -62,9 +61,8 @@ fn overridden_drivers(state: &State, drivers: &BTreeSet<String>) -> Option<Advic
         "Docker's default log driver is {}, but services without `logging` get json-file.",
         list(drivers)
     );
-    let advice = with_level_step(Advice::notice(Logs, message), state, level::LOG_SETTINGS);
     let instruction = "Give new containers the driver of their host, as Compose does";
-    Some(advice.step(instruction, ["jaco cluster set logs.driver=host"]))
+    Some(Advice::notice(Logs, message).step(instruction, ["jaco cluster set logs.driver=host"]))
 }
 
 fn unconfigured_hosts(names: &BTreeSet<&str>) -> Option<Advice> {

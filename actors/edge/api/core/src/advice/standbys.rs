@@ -6,7 +6,6 @@ use crate::backups::is_scratch_space;
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Standbys;
 use jaco_model::entity::{Standby, StandbyPhase};
-use jaco_model::level;
 use jaco_model::prose::list;
 use jaco_reports::{SyncHindrance, standby_hindrance, sync_hindrance};
 use jaco_scheduler::{FailoverObstacle, FailoverOutlook};
@@ -103,7 +102,7 @@ fn summary(state: &State, groups: &[DataGroup]) -> Advice {
             waiting.push(group);
         }
     }
-    if waiting.is_empty() || state.nodes.len() < 2 || state.feature_level() < level::STANDBYS {
+    if waiting.is_empty() || state.nodes.len() < 2 {
         return Advice::fine(Standbys, lead);
     }
     let remedy = if waiting.iter().any(|group| super::suits_project_keys(state, group)) {

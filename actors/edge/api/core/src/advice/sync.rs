@@ -5,10 +5,10 @@
 use crate::standbys::sync::{SyncReading, has_only_postgres};
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Standbys;
+use jaco_model::Millis;
 use jaco_model::entity::GroupKey;
 use jaco_model::prose::list;
 use jaco_model::spec::Capture;
-use jaco_model::{Millis, level};
 use jaco_queries::{takeover_estimate, takeover_wait};
 use jaco_scheduler::FailoverOutlook;
 use jaco_state::{DataGroup, State};
@@ -78,7 +78,7 @@ fn suggestion(state: &State, groups: &[DataGroup]) -> Option<Advice> {
             && has_only_postgres(state, group)
     };
     let keys = Vec::from_iter(groups.iter().filter(suits_sync).map(|group| &group.key));
-    if keys.is_empty() || state.feature_level() < level::SYNC {
+    if keys.is_empty() {
         return None;
     }
     let message = format!(

@@ -182,7 +182,6 @@ impl World {
                     SecretSetting { failure, ..fixtures::secret_setting("heartbeat", "a") };
                 self.state.secret_settings.insert(setting.key.clone(), Arc::new(setting));
             }
-            ["level", level] => self.cluster().feature_level = level.parse().expect("a level"),
             ["log-driver", host, driver] => self.change_log_driver(host, driver),
             ["entry", address, hosts @ ..] => self.set_entry(address, hosts),
             ["standby", host, phase] => self.place_standby(host, phase),

@@ -154,7 +154,7 @@ impl Listing {
     /// The caller's access must have been checked before.
     pub fn fitted_to(&self, backup: &Backup, group: &DataGroup) -> Backup {
         let mut fitted = backup.clone();
-        // Such a restore is possible at feature levels whose state has no members.
+        // Only the group of a project has members.
         if !group.key.is_project() {
             fitted.contents.members.clear();
         }

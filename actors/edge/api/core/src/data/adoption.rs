@@ -169,7 +169,7 @@ pub(super) fn adopt_volumes(
         if *name != volume.name {
             match choice {
                 Some(VolumeChoice::New | VolumeChoice::RebindNew) => continue,
-                Some(VolumeChoice::Adopt) => check_unused(found, name)?,
+                Some(VolumeChoice::Adopt) => {}
                 None | Some(VolumeChoice::Rebind) => {
                     offers.extend(nodes.iter().map(|node| format!("{name} on {}", node.name)));
                 }
@@ -184,16 +184,6 @@ pub(super) fn adopt_volumes(
 fn nodes_with<'a>(found: &Found<'a>, volume: &str) -> Vec<&'a Node> {
     let with_volume = found.iter().filter(|(_, inventory)| inventory.volumes.contains_key(volume));
     with_volume.map(|(node, _)| *node).collect()
-}
-
-fn check_unused(found: &Found<'_>, volume: &str) -> Result<(), Fault> {
-    let user = found.iter().find(|(_, inventory)| inventory.volumes.get(volume) == Some(&true));
-    let Some((node, _)) = user else { return Ok(()) };
-    let message = format!("a running container on {} uses volume {volume}", node.name);
-    Err(Fault::new(ErrorCode::InUse, message)
-        .with("kind", "volume")
-        .with_name(volume)
-        .with("hint", "run `docker compose down`, without --volumes, or `docker stack rm`"))
 }
 
 fn choice_needed(offers: &[String]) -> Fault {

@@ -194,7 +194,7 @@ impl<'a> LookupNames<'a> {
 
 fn planned_container(user: DataUser<'_>, names: &LookupNames<'_>, inventory: &Inventory) -> Writer {
     let mut mounts = user.mounts();
-    // An older daemon resolves nothing, and a newer one omits sockets.
+    // The node omits the sources that cannot hold data, such as sockets.
     if let Some(real_paths) = &inventory.real_paths {
         mounts.retain_mut(|mount| {
             let Some(real) = real_paths.get(&names.of_mount(mount)) else { return false };

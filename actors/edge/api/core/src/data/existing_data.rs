@@ -7,7 +7,6 @@ use crate::inventory::{Found, Inventory, InventoryRequest};
 use crate::project::Home;
 use jaco_endpoints::view::{PathKind, ProjectFiles};
 use jaco_model::entity::Slot;
-use jaco_model::level;
 use jaco_model::spec::{
     Constraint, ConstraintKey, DeploymentSpec, Mount, PlacementPolicy, ServiceMode, ServiceSpec,
 };
@@ -37,15 +36,11 @@ pub(super) fn request(
 /// Corrects the answers of the nodes where a better source exists.
 pub(super) fn complete(found: &mut Found<'_>, project: &ProjectFiles, home: Option<&Home>) {
     for (node, inventory) in found {
-        // The caller may see more of its own host than an older daemon does.
+        // The caller may see more of its own host than the daemon does.
         if home.is_some_and(|home| home.node.id == node.id) {
             for (path, kind) in &project.paths {
                 inventory.paths.insert(path.clone(), *kind != PathKind::Missing);
             }
-        }
-        // The search for writers is more exact, and names the container.
-        if level::of_version(&node.facts.version) >= level::WRITER_LISTS {
-            inventory.volumes.values_mut().for_each(|is_in_use| *is_in_use = false);
         }
     }
 }
@@ -59,16 +54,13 @@ pub(super) fn exclude_lacking_nodes(state: &State, spec: &mut DeploymentSpec, fo
     }
 }
 
-/// Keeps [`Constraint::data`] from older nodes, and from making a revision all by itself.
+/// Keeps [`Constraint::data`] from making a revision all by itself.
 /// [`Constraint::ignores_case`] makes one only if it decides on some node.
 pub(crate) fn settle_constraints(state: &State, spec: &mut DeploymentSpec) {
-    let plain = with_plain_constraints(state, spec);
     if let Some(current) = state.current(&spec.name)
-        && with_plain_constraints(state, &current.spec) == plain
+        && with_plain_constraints(state, &current.spec) == with_plain_constraints(state, spec)
     {
         spec.clone_from(&current.spec);
-    } else if state.feature_level() < level::DATA_CONSTRAINTS {
-        *spec = plain;
     }
 }
 

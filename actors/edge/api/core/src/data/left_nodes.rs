@@ -7,7 +7,7 @@ use jaco_endpoints::view::Warning;
 use jaco_model::entity::{Node, PartKind, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
-use jaco_model::{ErrorCode, Fault, ReplicaId, data, level};
+use jaco_model::{ErrorCode, Fault, ReplicaId, data};
 use jaco_state::{DataGroup, State};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,11 +108,12 @@ fn waits_for_node(state: &State, group: &DataGroup, service: &ServiceSpec) -> bo
 
 /// The replica goes on running, so nothing else would show that it cannot start again.
 fn stranded(state: &State, group: &DataGroup, service: &ServiceSpec, node: &Node) -> Warning {
-    let mut message =
-        format!("the placement of {} excludes {}, which has its data", service.name, node.name);
-    if state.feature_level() >= level::MOVES {
-        message = format!("{message}; {}", way_to_other_node(state, group));
-    }
+    let message = format!(
+        "the placement of {} excludes {}, which has its data; {}",
+        service.name,
+        node.name,
+        way_to_other_node(state, group)
+    );
     let warning = Fault::new(ErrorCode::Unschedulable, message);
     warning.with_service(&service.name).with_host(&node.name)
 }

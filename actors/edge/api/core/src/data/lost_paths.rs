@@ -4,7 +4,7 @@ use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::Warning;
 use jaco_model::data::{PathCause, PathChange};
 use jaco_model::entity::RetiredService;
-use jaco_model::{DeploymentName, ErrorCode, Fault, level, prose};
+use jaco_model::{DeploymentName, ErrorCode, Fault, prose};
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
 
@@ -26,7 +26,8 @@ pub(super) fn describe(
         message += &format!(" on {}", prose::list(hosts));
     }
     if kind == WarningKind::DeletedData {
-        message += &deletion(state);
+        let days = RetiredService::DAYS_KEPT;
+        message += &format!(", which is deleted after {days} days unless the service returns");
     }
     (kind, Fault::new(ErrorCode::AlreadyExists, message).with_service(&change.service))
 }
@@ -35,14 +36,4 @@ fn hosts_of(state: &State, deployment: &DeploymentName, change: &PathChange) -> 
     let groups = state.groups_of(deployment);
     let own = groups.iter().filter(|group| group.services.contains(&change.service));
     own.filter_map(|group| Some(host_of(state, group.node.as_ref()?))).collect()
-}
-
-fn deletion(state: &State) -> String {
-    if state.feature_level() < level::RETIRED_SERVICES {
-        return ", which is deleted with it".to_owned();
-    }
-    format!(
-        ", which is deleted after {} days unless the service returns",
-        RetiredService::DAYS_KEPT
-    )
 }

@@ -11,7 +11,7 @@ use jaco_model::entity::{DataDirectory, PartKind, RevisionRecord};
 use jaco_model::image::canonical_reference;
 use jaco_model::name::repository;
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{ErrorCode, Fault, NodeId, ServiceName, level};
+use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
 use jaco_postgres::Major;
 use jaco_postgres::container::{DATA_VARIABLE, never_upgrades};
 use jaco_postgres::upgrade::commands::server_arguments;
@@ -60,9 +60,6 @@ pub(super) struct Mismatch {
 pub(super) fn compare(facts: &Facts, next: &NextRevision<'_>) -> Result<Vec<Finding>, Undecided> {
     let state = &*facts.state;
     let Some(current) = state.current(&next.spec.name) else { return Ok(Vec::new()) };
-    if state.feature_level() < level::DATA_UPGRADES {
-        return Ok(Vec::new());
-    }
     let [old, new] = layouts::read(facts, current, next)?;
     let mut findings = Vec::new();
     for (name, service) in &next.spec.services {

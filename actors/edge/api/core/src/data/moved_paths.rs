@@ -5,7 +5,7 @@ use crate::project::places;
 use jaco_endpoints::view::ProjectFiles;
 use jaco_model::entity::{DataChoice, Node};
 use jaco_model::spec::{BoundPath, DeploymentSpec, ServiceMode, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::State;
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(super) fn check(
     spec: &DeploymentSpec,
     project: &ProjectFiles,
 ) -> Result<(), Fault> {
-    if project.has_new_volumes() || state.feature_level() < level::MOVES {
+    if project.has_new_volumes() {
         return Ok(());
     }
     let places = places(state, &spec.name);

@@ -17,7 +17,7 @@ use jaco_endpoints::view::Warning;
 use jaco_model::data::{Declaration, declared_data};
 use jaco_model::database::Database;
 use jaco_model::spec::{DeploymentSpec, NetworkMode, PortMode, ServiceMode, ServiceSpec};
-use jaco_model::{ErrorCode, Fault, level, prose};
+use jaco_model::{ErrorCode, Fault, prose};
 use jaco_state::{State, eligible_nodes};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,8 +129,7 @@ impl<'a> NewVolume<'a> {
 
     fn can_be_shared(&self) -> bool {
         let mut nodes = self.state.nodes.values();
-        self.state.feature_level() >= level::PROJECT_DATA
-            && nodes.any(|node| self.users.iter().all(|service| service.placement.admits(node)))
+        nodes.any(|node| self.users.iter().all(|service| service.placement.admits(node)))
             && self.users.iter().all(|service| service.mode != ServiceMode::Global)
             && !self.replicated().any(|service| self.needs_several_nodes(service))
     }

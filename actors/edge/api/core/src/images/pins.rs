@@ -7,7 +7,7 @@ use jaco_model::access::Rights;
 use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::image::canonical_reference;
 use jaco_model::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
-use jaco_model::{ErrorCode, Fault, ServiceName, level};
+use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -157,7 +157,7 @@ impl Pins {
             }
             // Only the first service carries the warning and the credential.
             let mut image = std::mem::replace(answer, answer.pin.clone().into());
-            if image.pin.local && state.feature_level() >= level::IMAGE_VARIANTS {
+            if image.pin.local {
                 image.pin.variants = variants(state, &caller, &image.pin, query.current.as_ref());
             }
             found.insert(name.clone(), image);
@@ -192,15 +192,8 @@ impl Pins {
     }
 
     /// Returns the images that other nodes may need, each with a service that has its placement.
-    pub fn to_share<'a>(
-        &self,
-        level: u32,
-        spec: &'a DeploymentSpec,
-    ) -> Vec<(&'a ServiceSpec, FoundImage)> {
+    pub fn to_share<'a>(&self, spec: &'a DeploymentSpec) -> Vec<(&'a ServiceSpec, FoundImage)> {
         let mut shared = Vec::new();
-        if level < level::COMPOSE {
-            return shared;
-        }
         let mut seen = Vec::new();
         for (name, found) in self.with_variants() {
             // Services that share an image may need it on different nodes.
@@ -318,13 +311,6 @@ fn known_variants(
 
 /// Returns a warning if some node cannot use the cluster's copy of an image.
 fn availability_warning(state: &State, service: &ServiceSpec, pin: &ImagePin) -> Option<String> {
-    if pin.local && state.feature_level() < level::COMPOSE && state.nodes.len() > 1 {
-        return Some(format!(
-            "below feature level {}, Docker on every node must have {}",
-            level::COMPOSE,
-            pin.reference
-        ));
-    }
     // `platform` already keeps the service off the other nodes.
     if service.container.platform.is_some() {
         return None;
@@ -399,13 +385,9 @@ mod tests {
         let mut spec = spec(&[("a", "web"), ("b", "web"), ("c", "web")]);
         spec.services.values_mut().next_back().unwrap().placement.hosts = vec!["a".into()];
         let pins = pins(&State::default(), &spec, ResolveImage::Always);
-        for (level, expected) in [(level::COMPOSE, "ac"), (level::COMPOSE - 1, "")] {
-            let shared = pins.to_share(level, &spec);
-            assert_eq!(
-                shared.iter().map(|(service, _)| service.name.as_str()).collect::<String>(),
-                expected
-            );
-        }
+        let shared = pins.to_share(&spec);
+        let names: String = shared.iter().map(|(service, _)| service.name.as_str()).collect();
+        assert_eq!(names, "ac");
     }
 
     #[test]

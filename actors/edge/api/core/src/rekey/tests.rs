@@ -112,16 +112,6 @@ fn a_node_that_has_just_fallen_silent_must_be_named_too() {
 }
 
 #[test]
-fn before_the_raise_the_error_names_both_ways() {
-    let mut state = State::default();
-    commit(&mut state, fixtures::init("c1", fixtures::node("a", "a", 1), None));
-    let fault = plan(&state, &request("", "")).unwrap_err();
-    let hint = fault.detail("hint").unwrap();
-    assert_eq!(fault.code, ErrorCode::VersionSkew);
-    assert!(hint.contains("node remove --force") && hint.contains("cluster feature raise"));
-}
-
-#[test]
 fn the_node_that_is_down_is_removed_first() {
     let planned = plan(&three(), &request("b c", "")).unwrap();
     assert_eq!(Vec::from_iter(planned.removed.iter().map(|node| node.host.as_str())), ["c", "b"]);

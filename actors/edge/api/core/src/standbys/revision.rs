@@ -5,7 +5,7 @@ use crate::backups::is_scratch_space;
 use jaco_endpoints::view::Warning;
 use jaco_model::entity::{GroupKey, Node};
 use jaco_model::spec::{Capture, DeploymentSpec, HealthcheckTest, StandbySpec};
-use jaco_model::{ErrorCode, Fault, level, prose};
+use jaco_model::{ErrorCode, Fault, prose};
 use jaco_scheduler::standby_node;
 use jaco_state::{DataGroup, NoLease, State, host_of};
 use std::collections::BTreeSet;
@@ -41,7 +41,7 @@ pub(crate) fn revision_warnings(
     warnings.extend(separate_instants(before, after, &automatic));
     if !automatic.is_empty() {
         warnings.extend(too_few_voters(after, &automatic));
-        warnings.extend(without_auto(after, spec, &others));
+        warnings.extend(without_auto(spec, &others));
     }
     warnings
 }
@@ -198,7 +198,7 @@ fn too_few_voters(state: &State, automatic: &[DataGroup]) -> Option<Warning> {
 fn separate_instants(before: &State, after: &State, automatic: &[DataGroup]) -> Option<Warning> {
     let spec = &after.current(&automatic.first()?.key.deployment)?.spec;
     let is_new = automatic.iter().any(|group| is_changed(before, group));
-    if automatic.len() < 2 || !is_new || !could_add_project_keys(after, spec) {
+    if automatic.len() < 2 || !is_new || spec.project_data.is_some() {
         return None;
     }
     let message = format!(
@@ -209,11 +209,7 @@ fn separate_instants(before: &State, after: &State, automatic: &[DataGroup]) -> 
     Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", ONE_FOR_ALL))
 }
 
-fn could_add_project_keys(state: &State, spec: &DeploymentSpec) -> bool {
-    spec.project_data.is_none() && state.feature_level() >= level::PROJECT_DATA
-}
-
-fn without_auto(state: &State, spec: &DeploymentSpec, groups: &[String]) -> Option<Warning> {
+fn without_auto(spec: &DeploymentSpec, groups: &[String]) -> Option<Warning> {
     if groups.is_empty() {
         return None;
     }
@@ -221,7 +217,7 @@ fn without_auto(state: &State, spec: &DeploymentSpec, groups: &[String]) -> Opti
         "the data of {} has no `standby: auto`, so its services wait if its node is lost",
         prose::list(groups)
     );
-    let hint = if could_add_project_keys(state, spec) {
+    let hint = if spec.project_data.is_none() {
         ONE_FOR_ALL
     } else {
         "give them `standby: auto` too if the other services need them"

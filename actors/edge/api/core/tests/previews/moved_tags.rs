@@ -7,7 +7,7 @@ use jaco_model::command::{Command, ResourceChange, Rollback};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::image::canonical_reference;
-use jaco_model::{ContentId, ErrorCode, Fault, WallMs, level};
+use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 
 const DB: &str = "db: {image: 'postgres:15', volumes: ['data:/var/lib/postgresql/data']}";
 const APPS: &str = "api: {image: api}, web: {image: web}";
@@ -46,7 +46,7 @@ fn apply(world: &mut World, services: &str, version: u32) -> Decision {
 
 /// Records a copy of each image of a decision, and commits the decision.
 fn store_and_commit(world: &mut World, decision: &Decision) {
-    for (service, found) in decision.pins.to_share(level::NEWEST, &decision.command.spec) {
+    for (service, found) in decision.pins.to_share(&decision.command.spec) {
         let copy = StoredImage {
             references: [canonical_reference(&found.pin.reference)].into(),
             content: ContentId::new(&found.pin.digest),

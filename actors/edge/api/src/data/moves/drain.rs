@@ -30,7 +30,6 @@ pub(crate) async fn plan(
     }
     let options = moves::options(body.max_downtime_ms, body.discard_writes)?;
     let state = api.read(true).await?;
-    moves::check_level(&state)?;
     let mut unmoved = Vec::new();
     for group in moves::groups_on(&state, &node.id) {
         match moves::intent(&state, &group, None) {
@@ -142,9 +141,7 @@ pub(crate) async fn with_sizes(api: &Api, host: &str, mut error: ApiError) -> Ap
     };
     let is_about_data =
         |fault: &&mut Fault| fault.code == ErrorCode::InUse && fault.is_about_node();
-    if let Some(fault) = error.faults_mut().find(is_about_data)
-        && moves::check_level(&state).is_ok()
-    {
+    if let Some(fault) = error.faults_mut().find(is_about_data) {
         let deadline = Instant::now() + SIZES_MAX;
         let groups = stream::iter(moves::groups_on(&state, &node.id));
         let calls = groups.map(|group| size_line(api, node, group, deadline));

@@ -131,7 +131,6 @@ impl<'a> Wanted<'a> {
             return Ok(Way::Switch(Box::new(DataChange::Promote(promotion))));
         }
         let promotion = DataChange::PromoteStandby { group: key, skips_jobs };
-        check_level(state, &promotion)?;
         // The state machine names the reason why there is no standby to promote.
         if let Some(place) = state.whole_standby(&group.key) {
             if let Some(named) = node.as_ref().filter(|named| **named != place.node) {
@@ -222,12 +221,6 @@ fn former_standby_warning(work: &PromoteWork, copy: &VolumeCopy) -> Warning {
     let time = copy.data_time();
     let message = format!("copy {} is a former standby, whose data is from {time}", work.number);
     Fault::new(ErrorCode::ValidationFailed, message)
-}
-
-/// Rejects a change that the cluster is too old for. A preview of the state does not check that.
-fn check_level(state: &State, change: &DataChange) -> Result<(), Fault> {
-    let needed = command(change.clone()).describe().needs;
-    needed.map_or(Ok(()), |feature| feature.check(state.feature_level()))
 }
 
 fn advising_to_wait(refusal: Fault) -> Fault {

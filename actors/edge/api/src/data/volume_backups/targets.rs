@@ -50,7 +50,7 @@ impl Handle for AddBackupTarget {
         let AddTargetRequest { name, url, host_key, prune, resume_pruning, take_over, .. } =
             &self.body;
         let request = request.with_hashed_id("add target");
-        // A retry may reach a node of version 0.6.0, which digests these five.
+        // A retry may reach a node of version 0.9.0, which digests the same values.
         let settings = (name, url, host_key, prune, take_over);
         let request = if *resume_pruning {
             request.with_body(&(settings, resume_pruning))

@@ -58,7 +58,7 @@ pub(super) async fn share_images(
     warnings: &mut Vec<Warning>,
 ) -> ApiResult<bool> {
     let mut has_copied = false;
-    for (service, found) in pins.to_share(cluster.state()?.feature_level(), spec) {
+    for (service, found) in pins.to_share(spec) {
         // Only one that has just worked: a colleague's stale login must not replace a good one.
         if let Some(login) = &found.login
             && pins.caller.logins.contains(login)

@@ -11,6 +11,7 @@
 //! | `compose YAML`, `name NAME` | the manifest and its deployment |
 //! | `apply FLAG…`, `plan` | calls the service |
 //! | `commit` | applies the manifest, without the content store |
+//! | `commit-plain` | does that with constraints as level 5 has stored them: exact, and without their data |
 //! | `token [admin] [privileged]`, `socket` | the caller; a token has the scope `deploy` by default |
 //! | `adopt PATH FROM TO`, `rm PATH FROM`, `rollback`, `delete`, `scale SERVICE N`, `restart`, `set KEY VALUE`, `config create\|rotate [DEPLOYMENT/]NAME` | the caller sends a command |
 //! | `automatic-rollback` | the scheduler restores the previous revision |
@@ -88,6 +89,9 @@ impl World {
             ["apply", ..] => return self.apply(&words[1..]).await,
             ["plan"] => return self.plan().await,
             ["commit"] => return self.send(self.decide().await).await,
+            ["commit-plain"] => {
+                return self.send(with_plain_constraints(self.decide().await)).await;
+            }
             ["prepare"] => self.prepared = Some(self.decide().await),
             ["commit-prepared"] => return self.send(self.prepared.clone().unwrap()).await,
             ["move" | "restore" | "promote", service, to] => {
@@ -379,6 +383,17 @@ fn with_warnings(mut lines: Vec<String>, warnings: &[Fault]) -> Vec<String> {
     lines
 }
 
+fn with_plain_constraints(mut command: Command) -> Command {
+    let Command::Apply(apply) = &mut command else { panic!("no apply: {command:?}") };
+    for service in apply.spec.services.values_mut() {
+        for constraint in &mut service.placement.constraints {
+            constraint.data.clear();
+            constraint.ignores_case = false;
+        }
+    }
+    command
+}
+
 #[test]
 fn scripts() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
@@ -392,19 +407,15 @@ fn scripts() {
 }
 
 #[tokio::test]
-async fn a_plan_of_an_unchanged_project_has_no_new_revision_at_either_level() {
+async fn a_plan_of_an_unchanged_project_with_plain_constraints_has_no_new_revision() {
     let mut world = World::new(&["a", "b"]);
     world.documents.project = Some(ProjectFiles::default());
-    world.run("level 5").await;
     world.run("has b dir /srv/data").await;
     world.run(r#"compose {services: {db: {image: pg, volumes: ["/srv/data:/data"]}}}"#).await;
-    assert_eq!(world.run("apply").await, ["revision 1, new"]);
-    for level in ["level 5", "level 6"] {
-        world.run(level).await;
-        let wanted = PlanRequest { documents: world.documents.clone(), ..Default::default() };
-        let view = plan(&world.daemon.cluster(), &Caller::local(), wanted).await.unwrap().plan;
-        assert_eq!((view.from_revision, view.to_revision), (1, 1), "{level}");
-    }
+    world.run("commit-plain").await;
+    let wanted = PlanRequest { documents: world.documents.clone(), ..Default::default() };
+    let view = plan(&world.daemon.cluster(), &Caller::local(), wanted).await.unwrap().plan;
+    assert_eq!((view.from_revision, view.to_revision), (1, 1));
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use jaco_endpoints::view::{RunRequest, RunView, Warning};
 use jaco_model::command::{Command, NewRun, RunChange};
 use jaco_model::entity::RevisionRecord;
 use jaco_model::spec::{Dependency, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ async fn prepare(
         Fault::new(ErrorCode::Conflict, format!("deployment \"{name}\" has no current revision"))
     })?;
     let service = record.spec.runnable(&wanted.service);
-    let service = service.ok_or_else(|| unknown_service(&state, record, &wanted.service))?;
+    let service = service.ok_or_else(|| unknown_service(record, &wanted.service))?;
     let node = wanted.node.map(|host| find_node(&state, &host)).transpose()?;
     check_run_privilege(api, rights, &record.spec, &service.name).await?;
     let nodes = state.nodes.values().map(AsRef::as_ref);
@@ -87,23 +87,16 @@ fn dependency_down(
 }
 
 /// Explains a name that the revision lacks, although its documents may have it.
-fn unknown_service(state: &State, record: &RevisionRecord, name: &str) -> Fault {
+fn unknown_service(record: &RevisionRecord, name: &str) -> Fault {
     let spec = &record.spec;
     let revision = record.number;
     let document = jaco_manifest::parse_document(&record.documents.compose, "").ok();
     let listed = document.as_ref().and_then(|document| document.get(jaco_manifest::DISABLED_KEY));
-    let listed = if state.feature_level() >= level::JOBS { listed } else { None };
     if listed.and_then(|disabled| disabled.get(name)).is_none() {
         let message = format!("deployment \"{}\" has no service named \"{name}\"", spec.name);
         let known = spec.services.keys().chain(spec.disabled.keys()).map(ServiceName::as_str);
         let fault = Fault::new(ErrorCode::UnknownService, message);
-        let fault = fault.suggesting(name, known).with_service(name);
-        let hint = format!(
-            "a service of a disabled profile needs an apply at feature level {} or above",
-            level::JOBS
-        );
-        let is_explained = listed.is_some() || fault.suggestion().is_some();
-        return if is_explained { fault } else { fault.with("hint", hint) };
+        return fault.suggesting(name, known).with_service(name);
     }
     let message = format!(
         "{name} is in a disabled profile and was not stored with revision {revision}: it has an \

@@ -13,7 +13,6 @@ use jaco_model::catalog::{Extraction, SavedMount, WalHistory};
 use jaco_model::command::SessionKind;
 use jaco_model::data::{DataSource, DataUse};
 use jaco_model::entity::{Backup, ImagePin, Node, Part, PartKind, Replay, Slot};
-use jaco_model::level::{self, Feature};
 use jaco_model::spec::{DeploymentSpec, MountKind, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{ErrorCode, Fault, Generation, InstanceId, ReplicaId};
@@ -21,9 +20,6 @@ use jaco_sessions::{KeptCopy, Work};
 use jaco_state::{DataGroup, State};
 use std::path::Path;
 use std::sync::Arc;
-
-/// An older node would ignore the backup, and run the command on the files of the image.
-const FEATURE: Feature = Feature { level: level::BACKUP_SESSIONS, name: "--at for cp and run" };
 
 pub(super) async fn admit(
     api: Arc<Api>,
@@ -33,7 +29,6 @@ pub(super) async fn admit(
     work: Work,
 ) -> ApiResult<Admitted> {
     let state = api.state()?;
-    FEATURE.check(state.feature_level())?;
     let (deployment, name) = service_of(&state, &query.target)?;
     let unknown =
         || Fault::new(ErrorCode::NotFound, format!("there is no service {deployment}/{name}"));

@@ -162,9 +162,6 @@ async fn downstream(
                 has_begun = true;
                 _ = output.send(frame).await;
             }
-            Some(Err(fault)) if fault.code == ErrorCode::VersionSkew => {
-                return Err(fault.with("hint", format!("{host} runs an older JACO; upgrade it")));
-            }
             Some(Err(fault)) if fault.has_unknown_outcome() || fault.is_before_start() => {
                 return Err(lost("or its daemon was lost"));
             }

@@ -1,6 +1,6 @@
-//! Drops the lines of a stream that do not match, where their own node has not.
+//! Drops the lines of a stream that do not match, which the nodes do only for the history.
 //!
-//! A follower finds its place in a log by all its lines, and a node before 0.8 cannot filter.
+//! A follower finds its place in a log by all its lines, so its node sends them all.
 
 use jaco_endpoints::{LogEvent, LogPosition, LogPositions};
 use jaco_inspect::LineFilter;
@@ -20,7 +20,6 @@ impl Grep {
 
     pub(super) fn pass(&mut self, event: LogEvent) -> Option<LogEvent> {
         match event {
-            LogEvent::HistoryLine(found) if !self.filter.is_match(&found.line.line) => None,
             LogEvent::Line { line, instance, cursor } => {
                 if self.filter.is_match(&line.line) {
                     self.unsent.remove(&instance);

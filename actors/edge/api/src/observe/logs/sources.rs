@@ -134,9 +134,6 @@ async fn ask(api: &Api, node: &NodeId, call: ListKeptLogs) -> Result<Vec<ListedL
     let answer = timeout(LIST_WITHIN, api.backend.logs().list(node, call).try_concat()).await;
     let answer = answer.map_err(|_| "the node has not answered in time".to_owned())?;
     answer.map_err(|fault| match fault.code {
-        ErrorCode::VersionSkew => {
-            "its daemon is too old to keep the logs of removed containers; upgrade it".to_owned()
-        }
         ErrorCode::NodeUnreachable => UNREACHABLE.to_owned(),
         _ => fault.message,
     })

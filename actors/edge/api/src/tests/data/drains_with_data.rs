@@ -1,8 +1,6 @@
 //! Drains that take the data along, and the refusals of those that do not.
 
-use super::moves::{
-    GB, change_node, cluster, decide, lower_level, set_room, set_size, start_with_volume,
-};
+use super::moves::{GB, change_node, cluster, decide, set_room, set_size, start_with_volume};
 use crate::tests::Server;
 use crate::tests::jobs::runs;
 use jaco_endpoints::view::*;
@@ -171,15 +169,6 @@ async fn a_drain_or_removal_without_the_data_names_it_with_its_sizes() {
         assert_eq!(refusal.detail("data"), Some("shop/db (954 MiB)\nshop/files (size unknown)"));
         assert!(refusal.detail("hint").unwrap().contains("jaco node drain a --with-data"));
     }
-}
-
-#[actix_web::test]
-async fn an_older_cluster_drains_and_refuses_as_before() {
-    let server = shop().await;
-    lower_level(&server);
-    assert_eq!(server.refusal(drain(with_data())).await, ErrorCode::VersionSkew);
-    let refusal = server.call(drain(DrainNodeRequest::default())).await.unwrap_err();
-    assert_eq!((refusal.code, refusal.detail("data")), (ErrorCode::InUse, None));
 }
 
 #[actix_web::test]

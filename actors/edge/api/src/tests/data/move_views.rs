@@ -1,6 +1,6 @@
 //! A move in the status, the overview, the list of volumes and a plan.
 
-use super::moves::{GB, SHOP, begin, finish, list_parts, lower_level, of_db, shop};
+use super::moves::{GB, SHOP, begin, finish, list_parts, of_db, shop};
 use super::volume_backups::report;
 use crate::tests::Server;
 use crate::tests::jobs::runs;
@@ -119,8 +119,6 @@ async fn a_plan_names_the_move_for_a_replica_that_its_data_holds_back() {
         hint_in_plan(&server, &updated, &[]).await.unwrap(),
         "an apply moves no data: allow both nodes, apply, and run `jaco move shop/db --to NODE`"
     );
-    lower_level(&server);
-    assert_eq!(hint_in_plan(&server, SHOP, &["a"]).await, None);
 }
 
 #[actix_web::test]

@@ -9,7 +9,7 @@ use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, DataReport, DataStep, MoveReport, Step, VolumeReport};
 use jaco_model::entity::{
-    ClusterMeta, InstanceState, MoveEstimate, Node, NodeStatus, Rollout, RolloutState, Volatility,
+    InstanceState, MoveEstimate, Node, NodeStatus, Rollout, RolloutState, Volatility,
 };
 use jaco_model::work::{OpenSession, SessionKind};
 use jaco_model::{ErrorCode, Fault, Millis, Revision};
@@ -72,13 +72,6 @@ pub(crate) fn set_size(server: &Server, group: &str, size: Result<u64, Fault>) {
 
 pub(crate) fn change_node(server: &Server, name: &str, change: impl FnOnce(&mut Node)) {
     server.daemon.change(|state| change(Arc::make_mut(state.nodes.get_mut(name).expect("a node"))));
-}
-
-pub(crate) fn lower_level(server: &Server) {
-    server.daemon.change(|state| {
-        let cluster = state.cluster.as_deref().expect("a cluster").clone();
-        state.cluster = Some(Arc::new(ClusterMeta { feature_level: 6, ..cluster }));
-    });
 }
 
 pub(crate) fn decide(server: &Server, steps: Vec<Step>) {
@@ -272,16 +265,6 @@ async fn a_single_node_is_told_to_add_another() {
     start(&server, "shop", "db", "shopdata");
     let alone = refusal(&server, of_db(None)).await;
     assert_eq!(alone.message, "shop/db cannot move: the cluster has no other node");
-}
-
-#[actix_web::test]
-async fn an_older_cluster_refuses_before_any_node_is_asked() {
-    let server = shop().await;
-    set_size(&server, "shop/db", Err(Fault::new(ErrorCode::Internal, "it was asked")));
-    lower_level(&server);
-    let skew = refusal(&server, of_db(None)).await;
-    assert_eq!(skew.code, ErrorCode::VersionSkew);
-    assert!(skew.detail("hint").unwrap().ends_with("jaco cluster feature raise"));
 }
 
 #[actix_web::test]

@@ -1,7 +1,7 @@
 //! Standbys: their age in each view, their promotion, and the warnings and refusals about them.
 
 use super::moves::{
-    GB, begin, change_node, cluster, finish, list_parts, lower_level, of_db, set_room, set_size,
+    GB, begin, change_node, cluster, finish, list_parts, of_db, set_room, set_size,
 };
 use super::volume_backups::{report, start, stock, target};
 use crate::server::backend::{Membership, StandbyReading};
@@ -459,13 +459,6 @@ async fn the_capture_of_a_privileged_standby_needs_the_privileged_right() {
     let with_longer_pause = compose.replace("manual", "manual, max_pause: 1m");
     let refusal = token.call(apply_of(&with_longer_pause)).await.unwrap_err();
     assert!(refusal.message.contains("change the standby of"), "{refusal:?}");
-}
-
-#[actix_web::test]
-async fn an_older_cluster_refuses_a_promotion_without_a_copy() {
-    let server = super::moves::shop().await;
-    lower_level(&server);
-    assert_eq!(server.refusal(plan()).await, ErrorCode::VersionSkew);
 }
 
 #[actix_web::test]

@@ -4,9 +4,9 @@ use super::{Server, V1, V2, apply, check, following, push, request, revision};
 use jaco_endpoints::follow_agent::{ReportRisks, RouteRisks};
 use jaco_endpoints::view::{ApproveRequest, FollowState, ProjectFiles};
 use jaco_endpoints::{Apply, ApproveFollow, ResumeFollow};
-use jaco_fixtures::{data, follow};
+use jaco_fixtures::data;
 use jaco_model::command::{
-    Command, DataChange, DataReport, FollowChange, FollowFinding, ResourceChange, VolumeReport,
+    Command, DataChange, DataReport, FollowFinding, ResourceChange, VolumeReport,
 };
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::{Credential, CredentialKey, DataChoice, Refusal};
@@ -229,15 +229,6 @@ async fn a_route_from_labels_waits_for_an_approval() {
     server.call(approve("c1")).await.unwrap();
     push_with_risk().await;
     assert_eq!(revision(&server), 2);
-}
-
-#[actix_web::test]
-async fn a_cluster_without_approvals_names_the_apply() {
-    let server = following(request()).await;
-    server.daemon.change(|state| Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = 7);
-    assert!(blocked(&server, ON_OTHER).await.details["next"].contains("jaco apply --name shop"));
-    let command = follow::change("shop", FollowChange::Approve { id: "c1".into(), choice: None });
-    command.describe().needs.unwrap().check(7).unwrap_err();
 }
 
 #[actix_web::test]

@@ -35,16 +35,12 @@ async fn a_follow_names_the_committed_files_that_a_volume_stands_in_for() {
 }
 
 #[actix_web::test]
-async fn those_files_are_named_from_the_first_commit_at_level_8() {
+async fn those_files_are_named_for_a_commit_that_was_applied_without_their_record() {
     let server = following(request()).await;
-    let set_level = |level: u32| {
-        server
-            .daemon
-            .change(|state| Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = level);
-    };
-    set_level(7);
     server.call(with_config(PathKind::EmptyDir)).await.unwrap();
-    assert_eq!(push(&server, with_config(PathKind::NonEmptyDir)).await.reason, None);
-    set_level(8);
+    push(&server, with_config(PathKind::NonEmptyDir)).await;
+    server.daemon.change(|state| {
+        Arc::make_mut(state.follows.get_mut("shop").unwrap()).unfollowed.clear();
+    });
     assert_names_config(push(&server, with_config(PathKind::NonEmptyDir)).await);
 }

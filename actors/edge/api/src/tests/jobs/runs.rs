@@ -311,15 +311,3 @@ async fn a_confined_token_runs_no_image_that_needs_a_credential_of_others() {
     assert_eq!(token.refusal(with("example.com/other")).await, ErrorCode::Forbidden);
     token.call(with("example.org/public")).await.unwrap();
 }
-
-#[actix_web::test]
-async fn below_its_feature_level_an_apply_stores_no_disabled_service() {
-    let server = Server::of(TestDaemon::member_of(&["a"]));
-    server.daemon.change(|state| {
-        Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::JOBS - 1;
-    });
-    apply(&server, SHOP).await;
-    assert!(server.daemon.state().current(&"shop".into()).unwrap().spec.disabled.is_empty());
-    let fault = server.call(start(of("tools"))).await.unwrap_err();
-    assert!(fault.detail("hint").unwrap().contains("feature level 6"), "{fault:?}");
-}

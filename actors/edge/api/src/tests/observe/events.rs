@@ -3,11 +3,9 @@
 use crate::tests::Server;
 use jaco_endpoints::{EventPage, EventsQuery, ListEvents};
 use jaco_model::command::{Command, IncidentChange, NodeAction, Step};
-use jaco_model::entity::ClusterMeta;
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{ErrorCode, WallMs};
 use jaco_state::State;
-use std::sync::Arc;
 
 fn after(position: &str) -> ListEvents {
     ListEvents { query: EventsQuery { after: Some(position.into()), ..Default::default() } }
@@ -152,9 +150,4 @@ async fn a_query_that_cannot_match_is_refused() {
     ] {
         assert_eq!(server.refusal(ListEvents { query: query.clone() }).await, code, "{query:?}");
     }
-    server.daemon.change(|state| {
-        let cluster = state.cluster.as_deref().unwrap().clone();
-        state.cluster = Some(Arc::new(ClusterMeta { feature_level: 5, ..cluster }));
-    });
-    assert_eq!(server.refusal(ListEvents { query: none() }).await, ErrorCode::VersionSkew);
 }

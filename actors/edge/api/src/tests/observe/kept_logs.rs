@@ -126,13 +126,14 @@ async fn a_removed_service_is_read_but_is_no_part_of_the_latest_lines() {
 }
 
 #[actix_web::test]
-async fn a_node_that_is_down_or_old_is_named_unless_the_tail_is_whole() {
+async fn a_node_that_is_down_or_fails_is_named_unless_the_tail_is_whole() {
     let server = keeping(Vec::new()).await;
     for (code, reason) in [
         (ErrorCode::NodeUnreachable, "the node is down"),
-        (ErrorCode::VersionSkew, "its daemon is too old"),
+        (ErrorCode::StorageFailed, "its disk fails"),
     ] {
-        server.daemon.logs.kept.lock().unwrap().insert("b".into(), Err(Fault::new(code, "")));
+        let fault = Fault::new(code, "its disk fails");
+        server.daemon.logs.kept.lock().unwrap().insert("b".into(), Err(fault));
         let tail = |lines| texts(&server, LogsRequest { tail: Some(lines), ..history("shop") });
         assert_eq!(tail(1).await, [PRESENT]);
         let found = tail(2).await;

@@ -53,12 +53,12 @@ async fn a_follow_needs_targets_that_can_have_lines() {
 }
 
 #[actix_web::test]
-async fn an_old_node_is_named_and_hides_no_other() {
+async fn a_failing_node_is_named_and_hides_no_other() {
     let server = two_replicas().await;
     let view = server.call(GetStats { query: StatsQuery::default() }).await.unwrap();
     assert_eq!(Vec::from_iter(view.replicas.iter().map(|row| &row.replica)), ["shop-web-0"]);
     let [fault] = &view.errors[..] else { panic!("{view:?}") };
-    assert!(fault.detail("host").is_some() && fault.message.contains("too old"), "{fault}");
+    assert!(fault.detail("host").is_some() && fault.message.contains("engine fails"), "{fault}");
     let query = StatsQuery { target: Some("shop-web-0,shop-web-0.g1".into()) };
     let view = server.call(GetStats { query }).await.unwrap();
     assert_eq!((view.replicas.len(), view.errors.len()), (1, 0));

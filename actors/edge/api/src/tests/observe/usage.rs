@@ -123,9 +123,9 @@ async fn the_filters_select_a_node_a_deployment_and_domains() {
 }
 
 #[actix_web::test]
-async fn an_old_or_silent_node_is_named_and_hides_no_other() {
+async fn a_failing_or_silent_node_is_named_and_hides_no_other() {
     let server = cluster(&["a"]).await;
-    for reason in ["its daemon is too old to keep any; upgrade it", "the node cannot be reached"] {
+    for reason in ["it has no ring", "the node cannot be reached"] {
         let view = usage(&server, query(UsageKind::Nodes)).await;
         assert_eq!(Vec::from_iter(view.nodes.iter().map(|row| row.node.as_str())), ["a"]);
         assert_eq!((view.asked_nodes, view.reporting_nodes.iter().max()), (2, Some(&1)));
