@@ -4,7 +4,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::UnixListener;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -95,13 +95,42 @@ fn the_api_is_called() {
     let listener = UnixListener::bind(home.path().join("jaco.sock")).unwrap();
     let server = std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
-        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
-        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 11\r\n\r\n{\"level\":6}").unwrap();
+        answer(&mut stream, &version_body(env!("CARGO_PKG_VERSION")));
+        let head = answer(&mut stream, r#"{"level":6}"#);
         // Stay connected until the client has read the response.
         (head, stream)
     });
     let (code, output) = run(home.path(), "jaco", "cluster feature raise");
     assert_eq!((code, output.as_str()), (Some(0), "Feature level: 6\n"));
     assert!(server.join().unwrap().0[0].starts_with("POST /v1/cluster/"));
+}
+
+#[test]
+fn a_daemon_before_the_last_release_only_shows_its_version() {
+    for (args, expected, text) in
+        [("cluster feature raise", 1, "runs v0.8.0"), ("version --full", 0, "server: v0.8.0")]
+    {
+        let home = tempfile::tempdir().unwrap();
+        let listener = UnixListener::bind(home.path().join("jaco.sock")).unwrap();
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            answer(&mut stream, &version_body("v0.8.0"));
+            std::io::read_to_string(stream).unwrap()
+        });
+        let (code, output) = run(home.path(), "jaco", args);
+        assert!(code == Some(expected) && output.contains(text), "{args}: {code:?} {output}");
+        assert_eq!(server.join().unwrap(), "", "{args} has sent another request");
+    }
+}
+
+/// Responds to the next request with `body`, and returns the lines of the request's head.
+fn answer(stream: &mut UnixStream, body: &str) -> Vec<String> {
+    let lines = BufReader::new(&*stream).lines().map(Result::unwrap);
+    let head = lines.take_while(|line| !line.is_empty()).collect();
+    write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+    head
+}
+
+fn version_body(version: &str) -> String {
+    format!(r#"{{"version":"{version}","commit":"","built":""}}"#)
 }

@@ -85,7 +85,6 @@ impl Docker<'_> {
         if image.size >= jaco_push::SIZE_MIN
             && let Some(records) = records.filter(|records| notices::is_own(records))
             && let Some(socket) = self.socket()
-            && transfer::takes_batches(self.client)?
         {
             match transfer::layers(self.client, &socket, &image.id, &records)? {
                 Ok(content) => return Ok(content),

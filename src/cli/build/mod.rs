@@ -15,14 +15,14 @@ use crate::project::encrypted_files::decrypt_build_secrets;
 use crate::project::manifest::{Checked, OsFiles};
 use build_command::{Builder, Target};
 use docker::Docker;
+use jaco_endpoints::ListNodes;
 use jaco_endpoints::view::{DocumentsRequest, EngineImage, NodeView, Suffrage};
-use jaco_endpoints::{GetCluster, ListNodes};
 use jaco_manifest::{BuildStep, plan_builds};
 use jaco_model::entity::Node;
 use jaco_model::image::canonical_platform;
 use jaco_model::name::repository;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use later_builds::LaterBuilds;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -123,12 +123,9 @@ fn run(
     // A drained node must not force a cross-build.
     let nodes: Vec<_> =
         nodes.filter(|node| node.schedulable || node.replicas > 0).map(node_of).collect();
-    let cluster = client.call_once(GetCluster {});
-    let level =
-        cluster.ok().and_then(|cluster| cluster.features).map_or(1, |features| features.level);
     let mut builder = Builder::new(globals, &checked.loaded);
     for (index, step) in steps.iter().enumerate() {
-        let targets = targets(spec, &steps[index..], &nodes, level);
+        let targets = targets(spec, &steps[index..], &nodes);
         let is_only_a_base = wanted == Wanted::LastImage && index + 1 < steps.len();
         if is_only_a_base && are_present(client, &targets) {
             builder.reuse(step, targets);
@@ -175,7 +172,7 @@ fn node_of(view: NodeView) -> Node {
 
 /// Returns the builds of the first of the remaining `steps`. The first build has the image's name,
 /// the others `<tag>-<arch>`.
-fn targets(spec: &DeploymentSpec, steps: &[BuildStep], nodes: &[Node], level: u32) -> Vec<Target> {
+fn targets(spec: &DeploymentSpec, steps: &[BuildStep], nodes: &[Node]) -> Vec<Target> {
     let BuildStep { image, platform, .. } = &steps[0];
     // A base is also needed for the platforms of the images that are built on it.
     let mut family = vec![&steps[0]];
@@ -196,9 +193,7 @@ fn targets(spec: &DeploymentSpec, steps: &[BuildStep], nodes: &[Node], level: u3
         .map(|node| &node.facts.platform.arch)
         .filter(|arch| !arch.is_empty())
         .collect();
-    // An older cluster would run the first build on all nodes, and an older daemon rejects variants.
-    let is_unsupported = architectures.len() > 1 && level < level::IMAGE_VARIANTS;
-    if platform.is_some() || architectures.is_empty() || is_unsupported {
+    if platform.is_some() || architectures.is_empty() {
         return vec![Target {
             tag: image.clone(),
             platform: platform.as_deref().map(canonical_platform),
@@ -240,8 +235,7 @@ fn inspect(
         if let Some(later) = LaterBuilds::of_user() {
             later.note_cached(&image, started);
         }
-        // A cached build may keep its old tag time, by which an older daemon would pass it over.
-        images.push(EngineImage { built: true, tagged_at: None, ..image });
+        images.push(EngineImage { built: true, ..image });
     }
     Ok(images)
 }
@@ -306,7 +300,7 @@ services:
         });
         let (mut done, mut builds) = (Vec::new(), Vec::new());
         for (index, step) in steps.iter().enumerate() {
-            for target in targets(&spec, &steps[index..], &nodes, level::NEWEST) {
+            for target in targets(&spec, &steps[index..], &nodes) {
                 builds.push([vec![target.tag.clone()], base_flags(&done, step, &target)].concat());
                 done.push((step, target));
             }

@@ -1,7 +1,8 @@
 //! The API client: typed calls over the socket, SSH or TLS, with retries.
 //!
 //! `session` chooses among the servers, `exchange` runs a request on one of them, and `pool` keeps
-//! the connections.
+//! the connections. A connection begins with the question for the version, and a daemon before the
+//! last release is refused.
 
 mod duplex;
 mod exchange;
@@ -205,6 +206,18 @@ impl Client {
     /// Like [`Client::call`], but without retries, for callers that poll.
     pub fn call_once<E: Endpoint<Reply: Whole>>(&self, call: E) -> Result<Reply<E>, Failure> {
         E::Reply::decode(&self.fetch(call.encode(), 0)?).map_err(undecodable)
+    }
+
+    /// Like [`Client::call_once`], but also asks a daemon that is too old for this client. An
+    /// installation has to see the daemon that it replaces.
+    pub fn call_any_version<E: Endpoint<Reply: Whole>>(
+        &self,
+        call: E,
+    ) -> Result<Reply<E>, Failure> {
+        let mut encoded = Call::new(call.encode(), false)?;
+        encoded.suits_any_version = true;
+        let response = self.block_on(self.send(&encoded, 0))?;
+        E::Reply::decode(&response.body).map_err(undecodable)
     }
 
     /// Like [`Client::call`], but returns `None` on an error or after `limit`.

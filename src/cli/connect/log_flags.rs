@@ -71,7 +71,7 @@ pub(crate) fn print(
     mut request: LogsRequest,
     text: impl Fn(&LogLine) -> String,
 ) -> Outcome {
-    // A daemon before 0.8 sends every line, as does one that has refused the pattern.
+    // A daemon that has refused the pattern sends every line.
     let grep = parse_grep(request.grep.as_deref())?;
     let with_context = grep.clone().zip(request.context);
     let mut search =

@@ -92,30 +92,10 @@ impl<'a> Reconnector<'a> {
                     warn(&format!("{subject} resumed at {at} through {server}"));
                     return Ok(lines);
                 }
-                Err(failure) if crate::connect::transfer::is_unknown_endpoint(&failure) => {
-                    let failure = too_old(client, &format!("resume {subject}"));
-                    client.prefer_next_server();
-                    if client.server_count() == 1 {
-                        return Err(failure);
-                    }
-                    waiter.count_as_outage(failure)?;
-                }
                 Err(failure) => waiter.outlast(failure)?,
             }
         }
     }
-}
-
-/// Returns the failure for a daemon that lacks an endpoint.
-pub(crate) fn too_old(client: &Client, action: &str) -> Failure {
-    let message = format!("the daemon at {} is too old to {action}", client.server());
-    Fault::new(ErrorCode::VersionSkew, message).with("hint", "upgrade that node").into()
-}
-
-/// Replaces the error for an unknown endpoint by [`too_old`].
-pub(crate) fn or_too_old(client: &Client, action: &str, failure: Failure) -> Failure {
-    let is_unknown = failure.fault().is_some_and(|fault| fault.is_about_endpoint());
-    if is_unknown { too_old(client, action) } else { failure }
 }
 
 /// Warns also with `--quiet`, because the output would look complete without it.

@@ -2,7 +2,7 @@
 
 use crate::connect::server::{bracketed, host_and_port, invalid, is_name};
 use jaco_kit::shell_quote;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use std::process::Command;
 use std::str::FromStr;
 use std::time::Duration;
@@ -69,6 +69,10 @@ impl Destination {
 
     /// Explains why `ssh`, or the `jaco` that it ran, has ended.
     pub(crate) fn diagnose(&self, exit_code: Option<i32>, stderr: &str) -> Fault {
+        // The first releases have no command that connects to the daemon, so it cannot be asked.
+        if stderr.contains("Error: usage: unknown command") {
+            return level::too_old(&self.to_string(), "").with_server(self);
+        }
         let (code, reason, hint) = match exit_code {
             Some(SSH_FAILED) | None => self.ssh_failure(stderr),
             Some(code) => self.remote_failure(code, stderr),
@@ -109,11 +113,6 @@ impl Destination {
             let hint = format!("run `jaco cluster init {self}` or `jaco node add {self}`");
             let reason = "jaco is not installed there, or not on the PATH of a command over SSH";
             (ErrorCode::Unreachable, reason.to_owned(), hint)
-        } else if error(ErrorCode::Usage)
-            .is_some_and(|message| message.starts_with("unknown command"))
-        {
-            let hint = "upgrade jaco on that host, or use a node that is upgraded".to_owned();
-            (ErrorCode::VersionSkew, "its jaco is too old to be used over SSH".to_owned(), hint)
         } else if let Some(reason) = error(ErrorCode::PermissionDenied) {
             let user = self.user.as_deref().unwrap_or("USER");
             let hint = format!("log in as root, or run `sudo usermod -aG jaco {user}` there");
@@ -190,6 +189,12 @@ mod tests {
         assert!(local.ends_with(&["-l", "deploy", "-p", "2222", "--", "a"]), "{local:?}");
         let output = Command::new("sh").args(["-c", &remote.join(" ")]).output().unwrap();
         assert_eq!(output.stdout, b"<><a b><it's><$HOME><`true`;\n*><x=~>");
+    }
+
+    #[test]
+    fn a_jaco_without_the_command_for_ssh_is_too_old() {
+        let fault = destination().diagnose(Some(2), "Error: usage: unknown command \"x\"\n");
+        assert_eq!(fault.message, level::too_old("ssh://deploy@a:2222", "").message);
     }
 
     #[test]

@@ -8,10 +8,10 @@ use super::client::Client;
 use crate::Failure;
 use futures_util::{StreamExt, TryStreamExt, future, stream};
 use jaco_endpoints::view::ContentRequest;
-use jaco_endpoints::{AddChunk, AddChunks, AddContent, Chunk, Chunks, FindMissingChunks};
-use jaco_model::{ContentId, ErrorCode};
+use jaco_endpoints::{AddChunks, AddContent, Chunks, FindMissingChunks};
+use jaco_model::ContentId;
 use jaco_push::{Batch, StoreRequest};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::Path;
 use tokio::runtime::Handle;
@@ -35,11 +35,9 @@ pub(crate) fn one(client: &Client, source: Source) -> Result<io::Result<ContentI
 
 /// Uploads the sources. Returns for each its ids, or the error of reading it.
 pub(crate) fn all(client: &Client, sources: Vec<Source>) -> Result<Vec<io::Result<Sent>>, Failure> {
-    let (lists, assigned) = client.block_on(send_all(client, sources))?;
-    let join = |ids: &Vec<ContentId>| {
-        let chunks = ids.iter().map(|id| assigned.get(id).unwrap_or(id).clone()).collect();
-        Ok(AddContent { body: ContentRequest { chunks } })
-    };
+    let lists = client.block_on(send_all(client, sources))?;
+    let join =
+        |ids: &Vec<ContentId>| Ok(AddContent { body: ContentRequest { chunks: ids.clone() } });
     let mut joined = client.pipeline(lists.iter().flatten().map(join))?.into_iter();
     let mut next =
         |chunks| (joined.next().expect("the pipeline has answered each call").id, chunks);
@@ -47,7 +45,7 @@ pub(crate) fn all(client: &Client, sources: Vec<Source>) -> Result<Vec<io::Resul
 }
 
 /// Uploads the image `id` of the engine at `socket`, which reads only the layers that the cluster
-/// lacks. The daemon must take batches. The inner error is the reason to use `docker save`.
+/// lacks. The inner error is the reason to use `docker save`.
 pub(crate) fn layers(
     client: &Client,
     socket: &Path,
@@ -70,28 +68,22 @@ pub(crate) fn layers(
 
 async fn serve(client: &Client, request: StoreRequest) -> Result<(), Failure> {
     match request {
-        StoreRequest::Add(batch) => drop(send(client, batch).await?),
+        StoreRequest::Add(batch) => send(client, batch).await?,
         StoreRequest::Confirm(chunks, reply) => {
             let ask = |ids: &[ContentId]| find_missing(client, ids.to_vec());
             let answers = stream::iter(chunks.chunks(Chunks::MAX)).then(ask);
-            let is_stored =
-                answers.try_all(|missing| future::ready(missing == Some(Vec::new()))).await?;
+            let is_stored = answers.try_all(|missing| future::ready(missing.is_empty())).await?;
             let _ = reply.send(is_stored);
         }
     }
     Ok(())
 }
 
-/// Returns false for a daemon older than 0.6, which takes one chunk at a time and names it itself.
-pub(crate) fn takes_batches(client: &Client) -> Result<bool, Failure> {
-    Ok(client.block_on(find_missing(client, Vec::new()))?.is_some())
-}
-
-/// Returns the chunks of each source, and the ids that an older daemon has given them.
+/// Returns the chunks of each source.
 async fn send_all(
     client: &Client,
     sources: Vec<Source>,
-) -> Result<(Vec<io::Result<Vec<ContentId>>>, BTreeMap<ContentId, ContentId>), Failure> {
+) -> Result<Vec<io::Result<Vec<ContentId>>>, Failure> {
     let (sender, mut batches) = mpsc::channel(1);
     let runtime = Handle::current();
     let reader = tokio::task::spawn_blocking(move || {
@@ -101,9 +93,8 @@ async fn send_all(
         })
     });
     let sent = stream::poll_fn(move |cx| batches.poll_recv(cx)).map(|batch| send(client, batch));
-    let assigned = sent.buffer_unordered(AT_ONCE).try_concat().await?;
-    let lists = reader.await.map_err(|error| Failure::internal(error.to_string()))?;
-    Ok((lists, assigned.into_iter().collect()))
+    sent.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+    reader.await.map_err(|error| Failure::internal(error.to_string()))
 }
 
 /// Passes each distinct chunk of the sources to `emit`, until that returns false. Returns the chunks
@@ -148,44 +139,26 @@ fn cut(
     lists
 }
 
-/// Sends the chunks that the daemon lacks. Returns the ids that an older daemon has given them.
-async fn send(client: &Client, batch: Batch) -> Result<Vec<(ContentId, ContentId)>, Failure> {
+/// Sends the chunks that the daemon lacks.
+async fn send(client: &Client, batch: Batch) -> Result<(), Failure> {
     let ids = batch.iter().map(|(id, _)| id.clone()).collect();
-    let mut assigned = Vec::new();
-    let Some(missing) = find_missing(client, ids).await? else {
-        for (id, chunk) in batch {
-            assigned.push((id, client.request(AddChunk { body: Chunk(chunk) }).await?.id));
-        }
-        return Ok(assigned);
-    };
+    let missing = find_missing(client, ids).await?;
     if !missing.is_empty() {
         let chunks = batch.into_iter().filter(|(id, _)| missing.contains(id));
         let body = Chunks(chunks.map(|(_, chunk)| chunk).collect());
         client.request(AddChunks { body }).await?;
     }
-    Ok(assigned)
+    Ok(())
 }
 
-/// Returns `None` if the daemon has no such endpoint.
-async fn find_missing(
-    client: &Client,
-    chunks: Vec<ContentId>,
-) -> Result<Option<Vec<ContentId>>, Failure> {
-    match client.request(FindMissingChunks { body: ContentRequest { chunks } }).await {
-        Err(failure) if is_unknown_endpoint(&failure) => Ok(None),
-        found => found.map(Some),
-    }
-}
-
-/// Returns true if a call has failed because the daemon is too old for it.
-pub(crate) fn is_unknown_endpoint(failure: &Failure) -> bool {
-    failure.is(ErrorCode::VersionSkew)
-        || failure.fault().is_some_and(|fault| fault.is_about_endpoint())
+async fn find_missing(client: &Client, chunks: Vec<ContentId>) -> Result<Vec<ContentId>, Failure> {
+    client.request(FindMissingChunks { body: ContentRequest { chunks } }).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeMap;
 
     /// Bytes without repetitions.
     fn noise(seed: u8, size: usize) -> Vec<u8> {

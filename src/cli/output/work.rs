@@ -92,12 +92,7 @@ fn progress_line(node: &NodeView) -> Option<String> {
 /// Counts the replicas that are left on a node, and names its other work.
 pub(crate) fn summary(node: &NodeView) -> String {
     let others: Vec<&WorkView> = node.remaining.iter().filter(|view| !is_replica(view)).collect();
-    // A daemon before 0.7 only counts.
-    let n_replicas = if node.remaining.is_empty() {
-        node.replicas as usize
-    } else {
-        node.remaining.len() - others.len()
-    };
+    let n_replicas = node.remaining.len() - others.len();
     let replicas = match n_replicas {
         0 => None,
         1 => Some("1 replica".to_owned()),
@@ -251,10 +246,5 @@ mod tests {
         let wanted = "  waiting for the entry on a (entry: no other node can hold it)";
         assert_eq!(progress_line(&node).as_deref(), Some(wanted));
         assert_eq!(progress_line(&NodeView::default()), None);
-    }
-
-    #[test]
-    fn the_count_of_an_older_daemon_stands_in_for_its_list() {
-        assert_eq!(summary(&NodeView { replicas: 2, ..NodeView::default() }), "2 replicas");
     }
 }

@@ -101,7 +101,7 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
     let commit = flags.commit.as_ref();
     let files: &dyn Files = if let Some(commit) = commit { commit } else { &OsFiles };
     let mut loaded = jaco_manifest::load(&load_options(flags), files)?;
-    loaded.keep_disabled(rules.level);
+    loaded.keep_disabled();
     let mut compiled = compile_with_contents(&loaded, rules, commit)?;
     if compiled.0.spec.as_ref().is_some_and(|spec| loaded.clear_unstored(spec)) {
         // Their paths must not count as those of the deployment either.
@@ -116,13 +116,13 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
         directories::ignore_placeholders(&loaded.compose_dir, &mut paths.borrow_mut());
     }
     let documents = DocumentsRequest {
-        project: (rules.level >= level::COMPOSE).then(|| ProjectFiles {
-            links: if rules.accepts_links { links.into_inner() } else { BTreeMap::new() },
-            executables: if rules.accepts_links { executables } else { Vec::new() },
+        project: Some(ProjectFiles {
+            links: links.into_inner(),
+            executables,
             // A remote command means the same through each server, even if one is this host.
             host_id: if rules.is_remote { String::new() } else { jaco_kit::host_id() },
             proxies: rules.proxies.clone(),
-            followed: commit.is_some() && rules.level >= level::FOLLOW_WORDS,
+            followed: commit.is_some(),
             ..project(&loaded, &outcome, paths.into_inner())
         }),
         name: loaded.name.name.to_string(),
@@ -329,7 +329,7 @@ pub fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checked, Fail
 /// Loads and compiles the files for a verb that sends them to the server. Fails on errors, on
 /// unsupported features, and with `--strict` on warnings.
 pub fn load_silently(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
-    let mut rules = Rules::fetch(globals);
+    let mut rules = Rules::fetch(globals)?;
     // A commit has no lasting directory, so no mount may be bound to it.
     rules.is_remote |= flags.commit.is_some();
     let mut checked = check(flags, &rules).map_err(|problems| {
@@ -386,9 +386,6 @@ pub(crate) struct Rules {
     requires_label: bool,
     freed_ports: Vec<u16>,
     level: u32,
-    /// False for a daemon that would reject [`ProjectFiles::links`] and
-    /// [`ProjectFiles::executables`] as unknown fields.
-    accepts_links: bool,
     /// True over SSH and TLS, where a project does not count as being on a node.
     is_remote: bool,
     /// See [`ProjectFiles::proxies`].
@@ -402,7 +399,6 @@ impl Default for Rules {
             requires_label: false,
             freed_ports: Vec::new(),
             level: level::NEWEST,
-            accepts_links: true,
             is_remote: false,
             proxies: BTreeMap::new(),
         }
@@ -410,35 +406,24 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// Fetches the daemon's rules, or returns those of a new cluster if it is unavailable.
-    pub(crate) fn fetch(globals: &Globals) -> Rules {
-        let Ok(client) = Client::new(globals) else { return Rules::default() };
-        match client.call(GetCluster {}) {
-            Ok(view) if view.initialized => {
-                let features = view.features.as_ref();
-                let accepts_links =
-                    features.is_some_and(|features| features.newest >= level::WRITTEN_FILES);
-                let level = features.map_or(1, |features| features.level);
-                let proxies = if level >= level::PROXIES {
-                    super::docker_proxies::find(&client)
-                } else {
-                    BTreeMap::new()
-                };
-                Rules {
-                    bind_paths: view.free_bind_paths,
-                    requires_label: view.requires_label,
-                    freed_ports: view.freed_ports,
-                    accepts_links,
-                    proxies,
-                    level,
-                    is_remote: client.is_remote(),
-                }
-            }
+    /// Fetches the daemon's rules, or returns those of a new cluster if it is unavailable. Fails
+    /// only for a daemon that is too old, whose cluster has other rules.
+    pub(crate) fn fetch(globals: &Globals) -> Result<Rules, Failure> {
+        let Ok(client) = Client::new(globals) else { return Ok(Rules::default()) };
+        let rules = match client.call(GetCluster {}) {
+            Ok(view) if view.initialized => Rules {
+                bind_paths: view.free_bind_paths,
+                requires_label: view.requires_label,
+                freed_ports: view.freed_ports,
+                level: view.features.map_or(level::FLOOR, |features| features.level),
+                is_remote: client.is_remote(),
+                ..Rules::default()
+            },
+            Err(failure) if failure.is(ErrorCode::VersionSkew) => return Err(failure),
             // A verb that needs the daemon reports its absence itself.
-            Ok(_) | Err(_) => {
-                Rules { proxies: super::docker_proxies::find(&client), ..Rules::default() }
-            }
-        }
+            Ok(_) | Err(_) => Rules::default(),
+        };
+        Ok(Rules { proxies: super::docker_proxies::find(&client), ..rules })
     }
 }
 

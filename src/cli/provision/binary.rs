@@ -94,9 +94,6 @@ impl Program {
             format!("does not run on {host}: {}", reason(&output))
         } else if Version::parse(&version).is_none() {
             "is not jaco".to_owned()
-        } else if Version::parse(&version) < Version::parse("v0.6.0-0") {
-            // Versions from before this command cannot check a host.
-            format!("is {version}, which is too old")
         } else {
             binary.check_version(&version)?;
             return Ok(Program { path: path.to_owned(), version, copy: Some(copy) });

@@ -14,7 +14,7 @@ use crate::release::Binary;
 use crate::wait::progress::parse_timeout;
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::ClusterView;
-use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_model::{ErrorCode, Fault, Millis, level};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -23,8 +23,6 @@ const DOCKER_CHECK: &str = "docker";
 
 /// The ids of the checks that the trial container makes.
 pub const TRIAL_CHECKS: [&str; 5] = ["container", "mount", "pause", "signal", "memory"];
-/// The first release that has a trial container, and the flag that omits it.
-const TRIAL_SINCE: &str = "0.9.0";
 
 /// The output of `jaco node check`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -108,6 +106,8 @@ impl<'a> Host<'a> {
             session.use_sudo(&user)?;
         }
         let program = Program::provide(&session, &system, file, &say)?;
+        refuse_too_old(&format!("the jaco for {name}"), &program.version)
+            .map_err(|fault| fault.with("hint", USE_NEWER))?;
         let settings = settings(options);
         Ok(Host { globals, options, timeout, settings, system, program, session })
     }
@@ -133,6 +133,7 @@ impl<'a> Host<'a> {
         self.refuse_downgrade(self.system.installed_version())?;
         let report = self.report(peers)?;
         self.refuse_downgrade(report.daemon_version.clone())?;
+        self.refuse_old_member(&report)?;
         let mut failed = Vec::from_iter(report.checks.iter().filter(|check| check.has_failed()));
         if report.failed_docker_check().is_some() && self.plan_docker()?.is_some() {
             failed.retain(|check| check.id != DOCKER_CHECK);
@@ -155,13 +156,25 @@ impl<'a> Host<'a> {
         Err(Fault::new(ErrorCode::VersionSkew, message).with("hint", USE_NEWER))
     }
 
+    /// Returns the version of the daemon, or else that of the installed binary.
+    pub(super) fn present_version(&self, report: &HostReport) -> Option<String> {
+        report.daemon_version.clone().or_else(|| self.system.installed_version())
+    }
+
+    /// Refuses a member that would be cut off from its cluster once it has the new binary.
+    pub(super) fn refuse_old_member(&self, report: &HostReport) -> Result<(), Fault> {
+        let is_member = report.cluster_id.is_some();
+        if is_member && let Some(version) = self.present_version(report) {
+            refuse_too_old(&format!("node {}", printable(&report.node)), &version)?;
+        }
+        Ok(())
+    }
+
     /// Runs `jaco node check`, whether or not the checks pass. It is repeated while the host joins,
     /// so it omits the trial container, which takes seconds.
     pub(super) fn report(&self, peers: &[String]) -> Result<HostReport, Failure> {
         let mut flags: Vec<String> = peers.iter().map(|peer| format!("--peer={peer}")).collect();
-        if !self.program.is_older_than(TRIAL_SINCE) {
-            flags.push("--no-trial".to_owned());
-        }
+        flags.push("--no-trial".to_owned());
         self.node_check(&flags)
     }
 
@@ -303,6 +316,14 @@ impl<'a> Host<'a> {
     pub(super) fn cluster(&self, report: &HostReport) -> Result<ClusterView, Failure> {
         self.jaco(report, &["cluster", "status"], "")
     }
+}
+
+/// Refuses a version before the last release. `what` names the program that has it.
+pub(super) fn refuse_too_old(what: &str, version: &str) -> Result<(), Fault> {
+    if level::of_version(version) < level::FLOOR {
+        return Err(level::too_old(what, version));
+    }
+    Ok(())
 }
 
 /// Turns `--address` and `--set` into flags for the host. A later key overrides an earlier one.

@@ -22,7 +22,7 @@ use serde::Serialize;
 const SETTLE_MAX: Millis = Millis::secs(30);
 const PACE: Pace = Pace::every_ms(1_000);
 
-/// The work that the restart of a daemon interrupts. Daemons of older versions cannot list theirs.
+/// The work that the restart of a daemon interrupts.
 const ENDED_WORK: &str = "Containers keep running. Each restart ends the exec, debug, cp and \
     port-forward sessions on its node, and any backup or restore that runs there.";
 

@@ -149,10 +149,10 @@ fn inbound(client: &Client, report: &HostReport) -> Result<Vec<Check>, Failure> 
     let results = match client.call(CheckPorts { name: report.node.clone() }) {
         Ok(results) => results,
         Err(failure) if has_lost_access(&failure) => return Err(failure),
-        // The member is older than this call, or fails in a way that the other checks show.
+        // The member fails in a way that the other checks show.
         Err(failure) => {
             let reason = failure.fault().map(|fault| fault.message.as_str()).unwrap_or_default();
-            let hint = "run this command again through a member of this version";
+            let hint = "run this command again through another member";
             return Ok(vec![Check::warn("inbound", format!("not checked: {reason}"), hint)]);
         }
     };

@@ -65,11 +65,6 @@ impl Waiter {
         if passing(&failure).is_none() {
             return Err(failure);
         }
-        self.count_as_outage(failure)
-    }
-
-    /// Like [`Waiter::outlast`], for a failure that would be final in other waits.
-    pub(crate) fn count_as_outage(&mut self, failure: Failure) -> Outcome {
         let lost_at = *self.lost_at.get_or_insert_with(Instant::now);
         // If both limits have passed, the caller reports the deadline.
         if lost_at.elapsed() >= OUTAGE_MAX && !self.is_late() {

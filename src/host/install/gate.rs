@@ -199,7 +199,7 @@ impl Gate {
     }
 
     fn health(&self) -> Health {
-        match self.client.call_once(GetCluster {}) {
+        match self.client.call_any_version(GetCluster {}) {
             Ok(view) => Health::Serves(Box::new(view)),
             Err(failure) => match failure.fault() {
                 Some(fault) if fault.code != ErrorCode::Unreachable => {

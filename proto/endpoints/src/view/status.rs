@@ -55,10 +55,9 @@ pub struct StatusView {
     /// The follows of the deployments, without the times of their polls.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follows: Vec<FollowView>,
-    /// Everything that is wrong, the most severe first; with a target, in its deployment. Daemons
-    /// before 0.8.0 omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub problems: Option<Vec<ProblemRow>>,
+    /// Everything that is wrong, the most severe first; with a target, in its deployment.
+    #[serde(default)]
+    pub problems: Vec<ProblemRow>,
 }
 
 /// A port of a deployment that is not open on every node.

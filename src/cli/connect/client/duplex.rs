@@ -4,7 +4,6 @@ use super::exchange::{Call, Exchange, Response};
 use super::pool::{Connection, Lease};
 use super::{Client, RETRIES, undecodable};
 use crate::Failure;
-use crate::connect::reconnect::or_too_old;
 use jaco_endpoints::frame::{Control, Decoder, Frame};
 use jaco_endpoints::{Endpoint, Opened, reply};
 use jaco_link::{next_or_ping, unless_silent};
@@ -29,9 +28,7 @@ impl Client {
         &self,
         call: impl Endpoint<Reply = reply::Session>,
     ) -> Result<Duplex<'_>, Failure> {
-        let response = self.send(&Call::new(call.encode(), true)?, RETRIES).await;
-        let Response { lease, .. } =
-            response.map_err(|failure| or_too_old(self, "enter containers", failure))?;
+        let Response { lease, .. } = self.send(&Call::new(call.encode(), true)?, RETRIES).await?;
         let opened: Opened =
             serde_json::from_str(&lease.responses.description).map_err(undecodable)?;
         if let Some(copy) = &opened.copy {

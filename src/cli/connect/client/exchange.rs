@@ -1,12 +1,14 @@
 //! Requests and their responses on one server, with their time limits.
 
 use super::pool::{Connection, Lease, Pool};
+use super::undecodable;
 use crate::Failure;
 use crate::connect::server::Server;
-use jaco_endpoints::view::{ClusterView, ErrorBody};
+use crate::connect::ssh::printable;
+use jaco_endpoints::view::{ClusterView, ErrorBody, VersionView};
 use jaco_endpoints::{Endpoint, GetCluster, GetVersion, Method, Request};
 use jaco_kit::Entropy;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use std::cell::RefCell;
 use std::future::pending;
 use std::io;
@@ -27,12 +29,22 @@ pub(super) struct Call {
     pub(super) is_prompt: bool,
     /// A deletion that is in the way is reported at once, because the caller waits for it.
     pub(super) reports_deletion: bool,
+    /// The request is also sent to a daemon that is too old for this client.
+    pub(super) suits_any_version: bool,
 }
 
 impl Call {
     pub(super) fn new(request: Request, is_stream: bool) -> Result<Call, Failure> {
         let key = Entropy.id().map_err(|error| Failure::internal(error.to_string()))?;
-        Ok(Call { request, key, is_stream, is_prompt: false, reports_deletion: false })
+        let suits_any_version = request.route == GetVersion::ROUTE;
+        Ok(Call {
+            request,
+            key,
+            is_stream,
+            is_prompt: false,
+            reports_deletion: false,
+            suits_any_version,
+        })
     }
 
     pub(super) fn is_read(&self) -> bool {
@@ -127,23 +139,36 @@ impl<'a> Exchange<'a> {
         connection: &mut Connection,
         call: &Call,
     ) -> io::Result<Result<Vec<u8>, Error>> {
-        let Connection { requests, responses, needs_check, .. } = connection;
+        let asks_version = connection.needs_version_check && !call.suits_any_version;
+        let asks_cluster = connection.needs_cluster_check;
+        let Connection { requests, responses, .. } = connection;
         let mut unsent: &[_] = &[(&call.request, call.key)];
-        if *needs_check {
-            // A read travels with the check and saves a round trip. A change awaits its result.
-            let check = (&GetCluster {}.encode(), 0);
+        if asks_version || asks_cluster {
+            let version = asks_version.then(|| GetVersion {}.encode());
+            let cluster = asks_cluster.then(|| GetCluster {}.encode());
+            let checks = version.iter().chain(&cluster).map(|request| (request, 0));
+            // A read travels with the checks and saves a round trip. A change awaits their results.
             let along = if call.is_read() { std::mem::take(&mut unsent) } else { &[] };
-            requests.write(&[&[check], along].concat()).await?;
+            requests.write(&Vec::from_iter(checks.chain(along.iter().copied()))).await?;
+        }
+        if asks_version {
             let answer = body_or_failure(responses.status().await?, responses.body().await?);
-            if let Err(error) = self.check(answer, responses.is_last()) {
-                // The connection can serve the retry once the second response is out of the way.
+            if let Err(error) = self.check_version(answer) {
+                return Ok(Err(error));
+            }
+            connection.needs_version_check = false;
+        }
+        if asks_cluster {
+            let answer = body_or_failure(responses.status().await?, responses.body().await?);
+            if let Err(error) = self.check_cluster(answer, responses.is_last()) {
+                // The connection can serve the retry once the last response is out of the way.
                 if call.is_read() && !call.is_stream && !responses.is_last() {
                     responses.status().await?;
                     responses.body().await?;
                 }
                 return Ok(Err(error));
             }
-            *needs_check = false;
+            connection.needs_cluster_check = false;
         }
         let write = async {
             // The server may reject a request without reading its body; its response says why.
@@ -160,8 +185,20 @@ impl<'a> Exchange<'a> {
         Ok(body_or_failure(status, body).map_err(classify))
     }
 
+    /// Refuses a daemon before the last release, whose replies this client could misread.
+    fn check_version(self, answer: Result<Vec<u8>, Failure>) -> Result<(), Error> {
+        let body = answer.map_err(classify)?;
+        let VersionView { version, .. } =
+            serde_json::from_slice(&body).map_err(|error| Error::Request(undecodable(error)))?;
+        if level::of_version(&version) < level::FLOOR {
+            let daemon = format!("the daemon at {}", self.address());
+            return Err(Error::Server(level::too_old(&daemon, &printable(&version))));
+        }
+        Ok(())
+    }
+
     /// Decides from its description of the cluster whether a remote server may be used.
-    fn check(self, answer: Result<Vec<u8>, Failure>, is_last: bool) -> Result<(), Error> {
+    fn check_cluster(self, answer: Result<Vec<u8>, Failure>, is_last: bool) -> Result<(), Error> {
         let target = &self.pool.target;
         let has_others = target.servers.len() > 1;
         let view: ClusterView = match answer.map_err(classify) {

@@ -34,8 +34,10 @@ pub(super) struct Connection {
     /// The index in the target's servers.
     pub(super) server: usize,
     pub(super) is_reused: bool,
+    /// The daemon has yet to show that it is not too old. Each connection may reach another one.
+    pub(super) needs_version_check: bool,
     /// The server is remote, and has yet to show that it serves the right cluster.
-    pub(super) needs_check: bool,
+    pub(super) needs_cluster_check: bool,
     pub(super) requests: Requests,
     pub(super) responses: Responses,
     _tunnel: Option<Tunnel>,
@@ -127,11 +129,11 @@ impl Pool {
         headers += &crate::project::origin::user_header(&servers[server]);
         let (requests, responses) =
             http::split(stream, headers + &crate::connect::traces::header_line());
-        let needs_check = !matches!(servers[server], Server::Socket(_));
         Ok(Connection {
             server,
             is_reused: false,
-            needs_check,
+            needs_version_check: true,
+            needs_cluster_check: !matches!(servers[server], Server::Socket(_)),
             requests,
             responses,
             _tunnel: tunnel,

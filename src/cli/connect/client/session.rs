@@ -184,7 +184,9 @@ fn reason(server: &Server, fault: &Fault) -> String {
 
 /// Makes one error of those of all servers. It has their code if they agree.
 fn combine(mut faults: Vec<(&Server, Fault)>) -> Fault {
-    if faults.len() == 1 {
+    // The nodes of a cluster that is too old all need the same remedy.
+    let are_too_old = faults.iter().all(|(_, fault)| fault.code == ErrorCode::VersionSkew);
+    if faults.len() == 1 || are_too_old {
         return faults.remove(0).1;
     }
     let (_, first) = &faults[0];

@@ -3,8 +3,8 @@
 use super::*;
 use crate::connect::access::Target;
 use crate::wait::{Pace, Waiter};
-use jaco_endpoints::view::ContentRequest;
-use jaco_endpoints::{AddContent, GetHealth, RaiseLevel};
+use jaco_endpoints::view::{ContentRequest, VersionView};
+use jaco_endpoints::{AddContent, GetHealth, GetVersion, RaiseLevel};
 use std::assert_matches;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -14,6 +14,7 @@ use tempfile::TempDir;
 /// The next action of a scripted server.
 #[derive(Clone, Copy)]
 enum Step {
+    /// Accepts a connection, and answers the question for the version.
     Accept,
     Receive,
     Respond(u16, &'static str),
@@ -34,12 +35,19 @@ struct Servers {
 }
 
 fn servers(scripts: &[&'static [Step]]) -> Servers {
+    servers_of(&Vec::from_iter(scripts.iter().map(|script| (jaco_release::VERSION, *script))))
+}
+
+/// Starts a server for each version and script.
+fn servers_of(scripts: &[(&'static str, &'static [Step])]) -> Servers {
     let (directory, (report, keys)) = (tempfile::tempdir().unwrap(), channel());
     let mut sockets = Vec::new();
-    for (index, &script) in scripts.iter().enumerate() {
+    for (index, &(version, script)) in scripts.iter().enumerate() {
         let path = directory.path().join(index.to_string());
         let (listener, report) = (UnixListener::bind(&path).unwrap(), report.clone());
-        std::thread::spawn(move || play(&listener, script, |key| _ = report.send((index, key))));
+        std::thread::spawn(move || {
+            play(&listener, version, script, |key| _ = report.send((index, key)));
+        });
         sockets.push(Server::Socket(path));
     }
     let globals = Globals::plain().with_min_timeout(Duration::from_secs(60));
@@ -47,15 +55,17 @@ fn servers(scripts: &[&'static [Step]]) -> Servers {
     Servers { client, keys, _directory: directory }
 }
 
-fn play(listener: &UnixListener, script: &[Step], report: impl Fn(String)) {
+fn play(listener: &UnixListener, version: &str, script: &[Step], report: impl Fn(String)) {
     for steps in script.split(|step| matches!(step, Accept)).skip(1) {
         let mut stream = BufReader::new(listener.accept().unwrap().0);
+        assert!(receive(&mut stream).unwrap()[0].starts_with("GET /v1/version "));
+        respond(stream.get_mut(), 200, &version_body(version));
         for step in steps {
             if let Respond(status, body) = step {
                 respond(stream.get_mut(), *status, body);
                 continue;
             }
-            let head = receive(&mut stream).unwrap();
+            let Some(head) = receive(&mut stream) else { return };
             report(header(&head, "Idempotency-Key: ").unwrap().to_owned());
         }
     }
@@ -81,6 +91,12 @@ pub(crate) fn respond(stream: &mut UnixStream, status: u16, body: &str) {
     write!(stream, "{head}\r\n\r\n{body}").unwrap();
 }
 
+/// Returns the response of a daemon to the question for its version.
+pub(crate) fn version_body(version: &str) -> String {
+    let view = VersionView { version: version.to_owned(), ..VersionView::default() };
+    serde_json::to_string(&view).unwrap()
+}
+
 fn header<'a>(head: &'a [String], name: &str) -> Option<&'a str> {
     head.iter().find_map(|line| line.strip_prefix(name))
 }
@@ -102,6 +118,37 @@ fn a_change_whose_server_is_lost_goes_to_the_next_with_the_same_key() {
     let (servers, keys): (Vec<_>, Vec<_>) = keys.iter().unzip();
     assert_eq!(servers, [0, 1, 2, 2]);
     assert!(keys[0] == keys[1] && keys[1] == keys[2] && keys[2] != keys[3], "{keys:?}");
+}
+
+#[test]
+fn a_daemon_before_the_last_release_gets_no_change() {
+    let Servers { client, keys, _directory } =
+        servers_of(&[("v0.8.0", &[Accept, Receive, RAISED])]);
+    let failure = client.call(RaiseLevel {}).unwrap_err();
+    let daemon = format!("the daemon at {}", client.server());
+    assert_eq!(failure.fault(), Some(&jaco_model::level::too_old(&daemon, "v0.8.0")));
+    drop(client);
+    assert_eq!(keys.iter().count(), 0);
+}
+
+#[test]
+fn no_reply_of_a_daemon_before_the_last_release_is_used() {
+    const OLD: (&str, &[Step]) = ("v0.8.0", &[Accept, Receive]);
+    let failure = servers_of(&[OLD, OLD]).client.call(GetHealth {}).unwrap_err();
+    assert!(failure.is(ErrorCode::VersionSkew), "{failure:?}");
+    assert!(failure.fault().unwrap().message.contains("runs v0.8.0"), "{failure:?}");
+}
+
+#[test]
+fn a_daemon_of_the_last_release_stands_in_for_an_older_one() {
+    let servers = servers_of(&[("v0.8.0", &[Accept]), ("v0.9.0", &[Accept, Receive, RAISED])]);
+    servers.client.call(RaiseLevel {}).unwrap();
+}
+
+#[test]
+fn any_daemon_is_asked_for_its_version() {
+    let servers = servers_of(&[("v0.1.0", &[Accept])]);
+    assert_eq!(servers.client.call(GetVersion {}).unwrap().version, "v0.1.0");
 }
 
 #[test]

@@ -7,13 +7,13 @@ use crate::connect::server::{Server, host_and_port};
 use crate::connect::ssh::{Destination, printable};
 use crate::output::notice;
 use crate::provision::Options;
-use crate::provision::host::{Host, HostReport};
+use crate::provision::host::{Host, HostReport, refuse_too_old};
 use crate::provision::system::{INSTALLED, System};
 use crate::release::{Binary, packaged_fault};
 use crate::{Failure, Globals};
 use jaco_endpoints::GetCluster;
 use jaco_endpoints::view::{ClusterView, NodeView};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 
 /// A member on which the new binary is known to run.
 pub(super) struct Member<'a> {
@@ -25,8 +25,7 @@ pub(super) struct Member<'a> {
 impl Member<'_> {
     /// Returns the version that ran when the command began.
     pub(super) fn old_version(&self) -> String {
-        let running = self.report.daemon_version.clone();
-        running.or_else(|| self.host.system.installed_version()).unwrap_or_default()
+        self.host.present_version(&self.report).unwrap_or_default()
     }
 
     /// Returns true if the node had the new binary when the command began.
@@ -116,6 +115,7 @@ pub(super) fn connect<'a>(
         let fault = Fault::new(ErrorCode::ClusterUninitialized, "the server is not in a cluster");
         return Err(fault.with("hint", "`jaco self-upgrade` upgrades a single host").into());
     }
+    refuse_old_nodes(&view)?;
     let cluster_id = target.cluster_id.as_ref().or(view.cluster_id.as_ref());
     let mut chosen = Vec::new();
     for node in wanted(&view, &request.nodes)? {
@@ -133,6 +133,18 @@ pub(super) fn connect<'a>(
     }
     let view = best_view(&chosen).unwrap_or(view);
     Ok((chosen, view))
+}
+
+/// Refuses a cluster with a node that is too old for the new daemons, also if the request leaves that
+/// node out. At the level of the last release, such a node has been cut off already.
+fn refuse_old_nodes(view: &ClusterView) -> Result<(), Fault> {
+    if view.features.as_ref().is_some_and(|features| features.level >= level::FLOOR) {
+        return Ok(());
+    }
+    for node in view.nodes.iter().filter(|node| !node.version.is_empty()) {
+        refuse_too_old(&format!("node {}", node.hostname), &node.version)?;
+    }
+    Ok(())
 }
 
 /// A failed download has the same code, but names no server.
@@ -168,6 +180,7 @@ impl<'a, 'b> Login<'a, 'b> {
         let choose = |name: &str, system: &System| self.choose(name, system).map(Some);
         let host = Host::open(self.globals, self.options, destination, choose)?;
         let report = host.report(&[])?;
+        host.refuse_old_member(&report)?;
         let mut member = Member { name: report.node.clone(), host, report };
         let view = member.view();
         if let Some(own) = view.as_ref().ok().and_then(|view| own_node(view, &member.name)) {
@@ -217,5 +230,25 @@ impl<'a, 'b> Login<'a, 'b> {
         let binary = self.choose(&member.name, &member.host.system)?;
         let printed = &member.host.program.version;
         binary.refuse_downgrade(Some(printed), &member.name, &member.old_version())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_endpoints::view::FeatureView;
+
+    #[test]
+    fn a_cluster_with_a_node_before_the_last_release_is_not_upgraded() {
+        let refusal = |level, version: &str| {
+            let node =
+                NodeView { hostname: "a".into(), version: version.into(), ..NodeView::default() };
+            let features = Some(FeatureView { level, ..FeatureView::default() });
+            refuse_old_nodes(&ClusterView { nodes: vec![node], features, ..ClusterView::default() })
+                .err()
+        };
+        assert_eq!(refusal(8, "v0.8.0"), Some(level::too_old("node a", "v0.8.0")));
+        assert_eq!(refusal(8, "v0.9.0"), None);
+        assert_eq!(refusal(level::FLOOR, "v0.8.0"), None);
     }
 }

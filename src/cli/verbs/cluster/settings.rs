@@ -7,11 +7,11 @@ use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_config::{SettingsFile, pack_setting};
 use jaco_endpoints::view::{ChangeSettingsRequest, SettingsView};
-use jaco_endpoints::{ChangeSettings, GetCluster, GetSettings};
+use jaco_endpoints::{ChangeSettings, GetSettings};
 use jaco_manifest::six_fields_notice;
 use jaco_model::entity::{ClusterBackup, SecretKey};
 use jaco_model::spec::EntrySettings;
-use jaco_model::{ErrorCode, Fault, level, prose};
+use jaco_model::{ErrorCode, Fault, prose};
 use jaco_text::Form;
 use std::fs::File;
 use std::io;
@@ -62,7 +62,6 @@ pub(super) fn set(globals: &Globals, client: &Client, verb: Set) -> Outcome {
         }
         None => {}
     }
-    check_level(client, &body)?;
     let schedule = body.set.get(ClusterBackup::SCHEDULE);
     if let Some(reading) = schedule.and_then(|cron| six_fields_notice(cron)) {
         notice(globals, &format!("notice: backup.schedule: {reading}"));
@@ -150,17 +149,6 @@ fn read_named(directory: &Path, path: &str) -> io::Result<Vec<u8>> {
         _ => directory.join(path),
     };
     File::open(path).and_then(jaco_text::read_bytes)
-}
-
-/// A daemon that is too old for a key would call it unknown, so it gets none.
-fn check_level(client: &Client, request: &ChangeSettingsRequest) -> Outcome {
-    let Some(feature) = request.keys().find_map(|key| level::needed_by_setting(key)) else {
-        return Ok(());
-    };
-    match client.call(GetCluster {})?.features {
-        Some(features) => Ok(feature.check(features.level)?),
-        None => Ok(()),
-    }
 }
 
 fn print(globals: &Globals, view: &SettingsView) {

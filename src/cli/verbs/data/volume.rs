@@ -13,7 +13,6 @@ mod switch;
 mod target;
 
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::show;
 use crate::verbs::observe::get;
 use crate::{Globals, Outcome};
@@ -62,7 +61,7 @@ struct Adopt {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Volume) -> Outcome {
-    let outcome = match &verb.verb {
+    match &verb.verb {
         Verb::Ls(Ls {}) => get::volumes(globals, client),
         Verb::Adopt(verb) => adopt(globals, client, verb),
         Verb::Rm(verb) => remove::run(globals, client, verb),
@@ -70,8 +69,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Volume) -> Outcome 
         Verb::Backup(verb) => backup::run(globals, client, verb),
         Verb::Backups(verb) => backup::list(globals, client, verb),
         Verb::Restore(verb) => restore::run(globals, client, verb),
-    };
-    outcome.map_err(|failure| or_too_old(client, "back up volumes", failure))
+    }
 }
 
 fn adopt(globals: &Globals, client: &Client, verb: &Adopt) -> Outcome {

@@ -196,11 +196,8 @@ fn documents(
 ) -> Result<DocumentsRequest, Failure> {
     let mut documents = upload::project(client, checked, volumes)?;
     built.add_to(&mut documents);
-    if verb.force_recreate
-        && let Some(project) = &mut documents.project
-    {
-        let features = client.recent_cluster()?.features;
-        project.renew_proxies = features.is_some_and(|features| features.level >= level::PROXIES);
+    if let Some(project) = &mut documents.project {
+        project.renew_proxies = verb.force_recreate;
     }
     Ok(documents)
 }

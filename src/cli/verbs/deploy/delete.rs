@@ -208,7 +208,7 @@ fn confirm(globals: &Globals, client: &Client, verb: &Removal) -> Result<(), Fai
     }
     for name in &verb.deployments {
         let query = DeleteQuery { volumes: verb.volumes };
-        // The removal itself reports a wrong name, and an older daemon has no preview.
+        // The removal itself reports a wrong name.
         if let Ok(plan) = client.call_once(PlanDelete { name: name.clone(), query }) {
             work::warn_before_question(&plan.work);
         }

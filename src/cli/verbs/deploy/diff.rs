@@ -1,7 +1,6 @@
 //! `jaco diff`: compares local files with the current revision, or two revisions.
 
 use crate::connect::client::Client;
-use crate::connect::transfer;
 use crate::output::unified_diff::unified_diff;
 use crate::output::{notice, show};
 use crate::project::input_flags::with_input_flags;
@@ -212,10 +211,7 @@ fn kept_files(
     }
     let name = checked.documents.name.clone();
     let body = ProjectFiles { content, ..project };
-    match client.call(CompareFiles { name, body }) {
-        Err(failure) if transfer::is_unknown_endpoint(&failure) => Ok(Vec::new()),
-        kept => kept,
-    }
+    client.call(CompareFiles { name, body })
 }
 
 fn compare(from: &Side, to: &Side) -> DiffView {

@@ -137,14 +137,13 @@ fn push_one(
         }
     }
     store(match own {
-        // A daemon without batches also rejects `Unnamed`.
-        Some(image) if transfer::takes_batches(client)? => {
+        Some(image) => {
             let content =
                 early.map_or_else(|| docker.upload(image), |archive| archive.upload(client))?;
             PushRequest::Unnamed { reference, content }
         }
         // Without an id, `docker save` reports the problem with the engine or the name.
-        _ => PushRequest::Archive(docker.save(&with_tag(&reference))?.upload(client)?),
+        None => PushRequest::Archive(docker.save(&with_tag(&reference))?.upload(client)?),
     })
 }
 

@@ -131,18 +131,11 @@ fn request(
     mut body: PlanRequest,
     builds: &mut Builds,
 ) -> Result<PreviewView, Failure> {
-    let mut ignored_flags = None;
     let mut preview = loop {
         let failure = match client.call(jaco_endpoints::Plan { body: body.clone() }) {
             Ok(preview) => break preview,
             Err(failure) => place_in_files(checked, failure),
         };
-        if failure.is(ErrorCode::VersionSkew) && ignored_flags.is_none() {
-            ignored_flags = drop_newer_flags(&mut body);
-            if ignored_flags.is_some() {
-                continue;
-            }
-        }
         match MissingImage::of(checked, &body.documents, &failure)? {
             Some(missing) => {
                 let (assumed, image) = missing.assume(checked, builds.when_missing)?;
@@ -152,7 +145,6 @@ fn request(
             None => upload::missing_path(client, checked, &mut body.documents, failure)?,
         }
     };
-    preview.plan.warnings.extend(ignored_flags);
     if checked.is_strict {
         guards::check_strict(&preview.plan.warnings)?;
     }
@@ -162,23 +154,6 @@ fn request(
         preview.objections.splice(0..0, questions::all(client, checked));
     }
     Ok(preview)
-}
-
-/// Removes the fields that a daemon before 0.7 rejects. Returns a warning if there were any.
-fn drop_newer_flags(body: &mut PlanRequest) -> Option<Fault> {
-    let flags = [
-        ("--expect-revision", body.expect_revision.take().is_some()),
-        ("--no-rollback", std::mem::take(&mut body.no_rollback)),
-        ("--discard-writes", std::mem::take(&mut body.discard_writes)),
-        ("--force-recreate", std::mem::take(&mut body.force_recreate)),
-    ];
-    let given = Vec::from_iter(flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| *flag));
-    if given.is_empty() {
-        return None;
-    }
-    let message =
-        format!("the plan ignores {}, which this daemon cannot preview", given.join(", "));
-    Some(Fault::new(ErrorCode::VersionSkew, message))
 }
 
 /// Removes the objections that `--yes` answers.
@@ -427,16 +402,6 @@ mod tests {
         let plan = |to_revision| PlanView { from_revision: 1, to_revision, ..PlanView::default() };
         assert!(changes_something(&plan(2)));
         assert!(!changes_something(&plan(1)));
-    }
-
-    #[test]
-    fn an_older_daemon_gets_the_request_without_the_flags_that_it_rejects() {
-        let mut body =
-            PlanRequest { no_rollback: true, expect_revision: Some(1), ..PlanRequest::default() };
-        let warning = drop_newer_flags(&mut body).unwrap();
-        assert!(warning.message.contains("ignores --expect-revision, --no-rollback, which"));
-        assert_eq!(body, PlanRequest::default());
-        assert_eq!(drop_newer_flags(&mut body), None);
     }
 
     #[test]

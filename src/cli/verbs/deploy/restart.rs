@@ -80,7 +80,7 @@ fn confirm_changes_to_data(
     client: &Client,
     body: &RestartRequest,
 ) -> Result<Vec<Fault>, Failure> {
-    // The restart itself reports a wrong name, and an older daemon has no preview.
+    // The restart itself reports a wrong name.
     let Ok(plan) = client.call_once(PlanRestart { body: body.clone() }) else {
         return Ok(Vec::new());
     };

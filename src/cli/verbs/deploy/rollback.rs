@@ -3,16 +3,14 @@
 use super::apply::{finish, print_warning};
 use super::plan;
 use crate::connect::client::Client;
-use crate::connect::transfer;
 use crate::output::show;
 use crate::output::{guards, work};
 use crate::wait::progress::{notify_stopped, parse_timeout};
 use crate::wait::upgrades;
-use crate::{Failure, Globals, Outcome, project};
+use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{RevisionState, RevisionView, RollbackRequest};
-use jaco_endpoints::{GetHistory, PlanRollback};
-use jaco_model::{ErrorCode, Fault};
+use jaco_endpoints::PlanRollback;
+use jaco_endpoints::view::{RevisionView, RollbackRequest};
 
 /// return a deployment to an earlier revision
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -95,13 +93,7 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
 
 /// Prints the revision that the daemon would restore, and the plan for it.
 fn preview(globals: &Globals, client: &Client, name: &str, body: RollbackRequest) -> Outcome {
-    let to = body.to;
-    let mut view = match client.call(PlanRollback { name: name.to_owned(), query: body }) {
-        Err(failure) if transfer::is_unknown_endpoint(&failure) => {
-            return preview_from_history(globals, client, name, to);
-        }
-        outcome => outcome?,
-    };
+    let mut view = client.call(PlanRollback { name: name.to_owned(), query: body })?;
     if globals.yes {
         plan::drop_questions(&mut view.preview);
     }
@@ -110,46 +102,6 @@ fn preview(globals: &Globals, client: &Client, name: &str, body: RollbackRequest
     }
     show(globals, &view, || headline(&view.restored) + &plan::text(&view.preview));
     Ok(())
-}
-
-/// Stands in for a daemon before 0.7, which cannot preview a rollback.
-fn preview_from_history(
-    globals: &Globals,
-    client: &Client,
-    name: &str,
-    to: Option<u64>,
-) -> Outcome {
-    let history = client.call(GetHistory { name: name.to_owned() })?;
-    let revision = match to {
-        Some(number) => {
-            let named = history.iter().find(|revision| revision.revision == number);
-            named.ok_or_else(|| no_such_revision(name, ErrorCode::RevisionNotFound))?
-        }
-        None => {
-            let likely = likely_target(&history)
-                .ok_or_else(|| no_such_revision(name, ErrorCode::NoPreviousRevision))?;
-            let message = "this daemon cannot preview a rollback, so the revision is an estimate";
-            let warning = Fault::new(ErrorCode::VersionSkew, message);
-            print_warning(globals, &warning.with("hint", "--to restores exactly the one it names"));
-            likely
-        }
-    };
-    show(globals, revision, || headline(revision));
-    Ok(())
-}
-
-/// Returns the newest earlier revision that has not been rolled back and that the current one has not
-/// restored. The daemon also passes over other revisions with the current content.
-fn likely_target(newest_first: &[RevisionView]) -> Option<&RevisionView> {
-    let (current, earlier) = newest_first.split_first()?;
-    earlier.iter().find(|revision| {
-        revision.status != RevisionState::RolledBack
-            && Some(revision.revision) != current.restored_from
-    })
-}
-
-fn no_such_revision(name: &str, code: ErrorCode) -> Failure {
-    Fault::new(code, format!("deployment \"{name}\" has no such revision")).into()
 }
 
 fn headline(restored: &RevisionView) -> String {

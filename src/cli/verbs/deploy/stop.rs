@@ -1,14 +1,13 @@
 //! `jaco stop` and `jaco start`: end the containers of services, and bring them back.
 
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::work;
 use crate::output::{notice, show};
 use crate::wait::progress::{parse_timeout, wait_for, watch};
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{RunTrigger, RunView, SwitchRequest, SwitchedView, WaitFor};
-use jaco_endpoints::{ListRuns, RunsQuery, StartServices, StopServices};
+use jaco_endpoints::view::{SwitchRequest, SwitchedView, WaitFor};
+use jaco_endpoints::{StartServices, StopServices};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// stop services without removing them
@@ -94,9 +93,7 @@ impl Direction {
         let mut changes = Vec::new();
         for (name, services) in by_deployment(&targets) {
             let body = SwitchRequest { services: services.clone() };
-            let changed = (self.call)(client, name.to_owned(), body);
-            let changed =
-                changed.map_err(|failure| or_too_old(client, "stop and start", failure))?;
+            let changed = (self.call)(client, name.to_owned(), body)?;
             work::announce(globals, &changed.work);
             changes.push((changed, services));
         }
@@ -121,7 +118,7 @@ impl Direction {
             }
             show(globals, &changed, || self.text(&changed, &named, &completed, detach));
             if matches!(self.goal, WaitFor::Stopped) {
-                name_what_goes_on(globals, client, &changed, &named);
+                name_schedules(globals, &changed);
             }
         }
         Ok(())
@@ -153,8 +150,8 @@ impl Direction {
     }
 }
 
-/// Names the schedules that a stop leaves, and the one-off runs if the daemon has not named them.
-fn name_what_goes_on(globals: &Globals, client: &Client, stop: &SwitchedView, services: &[String]) {
+/// Names the schedules that a stop leaves.
+fn name_schedules(globals: &Globals, stop: &SwitchedView) {
     let name = &stop.deployment;
     if !stop.schedules.is_empty() {
         let schedules = stop.schedules.join(", ");
@@ -163,22 +160,6 @@ fn name_what_goes_on(globals: &Globals, client: &Client, stop: &SwitchedView, se
             &format!("Schedules that go on: {schedules}; stop all with: jaco stop {name}"),
         );
     }
-    // A daemon before 0.7 names no work.
-    if stop.work.is_empty() {
-        let query = RunsQuery { deployment: Some(name.clone()), service: None };
-        // The stop has succeeded, also on a cluster that is too old to list runs.
-        for run in client.call(ListRuns { query }).unwrap_or_default() {
-            going_on(&run, services).iter().for_each(|line| notice(globals, line));
-        }
-    }
-}
-
-/// Returns the notice for a one-off run that outlasts a stop of `services`, or of all if it is empty.
-fn going_on(run: &RunView, services: &[String]) -> Option<String> {
-    let id = &run.run;
-    let is_meant = services.is_empty() || services.contains(&run.service);
-    (is_meant && !run.ended && run.trigger == RunTrigger::Command)
-        .then(|| format!("The run {id} goes on; stop it with: jaco job cancel {id}"))
 }
 
 /// Groups the services by deployment. A deployment that is named as a whole has an empty list.
@@ -197,17 +178,6 @@ fn by_deployment(targets: &[String]) -> BTreeMap<&str, Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_stop_names_the_one_off_runs_of_its_services() {
-        let (run, service, trigger) = ("shop-web.run7".into(), "web".into(), "command".into());
-        let run = RunView { run, service, trigger, ..RunView::default() };
-        assert!(going_on(&run, &[]).unwrap().ends_with("jaco job cancel shop-web.run7"));
-        assert!(going_on(&run, &["web".into()]).is_some());
-        assert_eq!(going_on(&run, &["db".into()]), None);
-        assert_eq!(going_on(&RunView { ended: true, ..run.clone() }, &[]), None);
-        assert_eq!(going_on(&RunView { trigger: "schedule".into(), ..run }, &[]), None);
-    }
 
     #[test]
     fn a_whole_deployment_includes_its_services() {

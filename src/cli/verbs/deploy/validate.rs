@@ -44,7 +44,7 @@ struct FieldRow {
 
 pub(crate) fn run(globals: &Globals, verb: Validate) -> Outcome {
     let flags = verb.input_flags(globals, verb.path.as_ref());
-    let report = report(globals, &flags);
+    let report = report(globals, &flags, &Rules::fetch(globals)?);
     if globals.output == Format::Table {
         print_report(globals, &report);
     } else {
@@ -53,8 +53,8 @@ pub(crate) fn run(globals: &Globals, verb: Validate) -> Outcome {
     if report.valid { Ok(()) } else { Err(Failure::Silent(1)) }
 }
 
-fn report(globals: &Globals, flags: &InputFlags) -> Report {
-    let mut checked = match check(flags, &Rules::fetch(globals)) {
+fn report(globals: &Globals, flags: &InputFlags, rules: &Rules) -> Report {
+    let mut checked = match check(flags, rules) {
         Ok(checked) => checked,
         Err(problems) => {
             return Report {

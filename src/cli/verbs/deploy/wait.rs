@@ -1,7 +1,6 @@
 //! `jaco wait`: blocks until a deployment, service or run reaches a condition.
 
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::{print, show};
 use crate::wait::progress::{parse_timeout, wait_for, watch};
 use crate::wait::runs;
@@ -85,8 +84,7 @@ fn wait_for_run(globals: &Globals, client: &Client, verb: &Wait, id: &str) -> Ou
         return Err(Failure::usage(format!("--for: a run can only be completed, not {other}")));
     }
     let limit = parse_timeout(&verb.timeout)?;
-    let run = client.call(GetRun { id: id.to_owned() });
-    let mut run = run.map_err(|failure| or_too_old(client, "know runs", failure))?;
+    let mut run = client.call(GetRun { id: id.to_owned() })?;
     let error = runs::await_success(globals, client, &mut run, limit)?;
     report(globals, &format!("job/{id}"), "completed", run.state.as_str(), error)
 }

@@ -2,7 +2,6 @@
 
 use super::wait::{Waits, current_revision};
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::{notice, show};
 use crate::wait::progress::parse_timeout;
 use crate::{Failure, Format, Globals, Outcome};
@@ -52,8 +51,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Approve) -> Outcome
     let waits = Waits::new(globals, client, parse_timeout(&verb.timeout)?);
     let revision_before = current_revision(client, name)?;
     let call = ApproveFollow { name: name.clone(), body };
-    let mut approved =
-        client.call(call).map_err(|failure| or_too_old(client, "know approvals", failure))?;
+    let mut approved = client.call(call)?;
     approved.retain(|follow| follow.has_head(id));
     if globals.output == Format::Table {
         notice(globals, &format!("Approved {id} for {name}"));

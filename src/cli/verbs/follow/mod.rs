@@ -8,7 +8,6 @@ pub(crate) mod table;
 mod wait;
 
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::show;
 use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
@@ -58,15 +57,14 @@ struct Rm {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Follow) -> Outcome {
-    let outcome = match &verb.verb {
+    match &verb.verb {
         Verb::Add(verb) => add::run(globals, client, verb),
         Verb::Approve(verb) => approve::run(globals, client, verb),
         Verb::Ls(Ls {}) => list(globals, client),
         Verb::Pause(Pause { deployment }) => pause(globals, client, deployment.as_deref()),
         Verb::Resume(verb) => resume::run(globals, client, verb),
         Verb::Rm(Rm { deployment }) => remove(globals, client, deployment.as_deref()),
-    };
-    outcome.map_err(|failure| or_too_old(client, "know follows", failure))
+    }
 }
 
 fn list(globals: &Globals, client: &Client) -> Outcome {

@@ -1,7 +1,6 @@
 //! `jaco cron`: lists, runs, pauses and resumes schedules.
 
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::{Table, Tone, coloured, notice, short_time, show, state};
 use crate::wait::progress::parse_timeout;
 use crate::wait::runs;
@@ -73,13 +72,12 @@ struct Resume {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Cron) -> Outcome {
-    let outcome = match verb.verb {
+    match verb.verb {
         Verb::Ls(Ls { target }) => list(globals, client, target.as_deref()),
         Verb::Run(verb) => run_now(globals, client, &verb),
         Verb::Pause(Pause { schedule }) => switch(globals, client, schedule.as_deref(), true),
         Verb::Resume(Resume { schedule }) => switch(globals, client, schedule.as_deref(), false),
-    };
-    outcome.map_err(|failure| or_too_old(client, "know schedules", failure))
+    }
 }
 
 fn list(globals: &Globals, client: &Client, target: Option<&str>) -> Outcome {

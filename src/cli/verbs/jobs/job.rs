@@ -2,7 +2,6 @@
 
 use crate::connect::client::Client;
 use crate::connect::log_flags::{self, LogFlags};
-use crate::connect::reconnect::or_too_old;
 use crate::output::{Table, notice, one_line, short_time, show, state};
 use crate::time::{format_span, now};
 use crate::wait::progress::parse_timeout;
@@ -92,12 +91,11 @@ struct Cancel {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Job) -> Outcome {
-    let outcome = match verb.verb {
+    match verb.verb {
         Verb::Ls(Ls { target }) => list(globals, client, target.as_deref()),
         Verb::Logs(verb) => logs(globals, client, &verb),
         Verb::Cancel(verb) => cancel(globals, client, &verb),
-    };
-    outcome.map_err(|failure| or_too_old(client, "know runs", failure))
+    }
 }
 
 /// Selects a deployment or service. Without a target it selects all, unless a flag names a project.
@@ -132,8 +130,7 @@ fn entry_name(run: &RunView) -> Option<&str> {
 }
 
 pub(crate) fn list(globals: &Globals, client: &Client, target: Option<&str>) -> Outcome {
-    let runs = select(globals, client, target);
-    let runs = runs.map_err(|failure| or_too_old(client, "know runs", failure))?;
+    let runs = select(globals, client, target)?;
     show(globals, &runs, || table(globals, &runs, now()));
     Ok(())
 }

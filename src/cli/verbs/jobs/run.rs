@@ -3,7 +3,7 @@
 use super::exec::attached::{End, Signals, Terminal, relay};
 use super::exec::{conclude, environment};
 use crate::connect::client::Client;
-use crate::connect::reconnect::{or_too_old, warn};
+use crate::connect::reconnect::warn;
 use crate::connect::stdio::Input;
 use crate::output::{notice, one_line, show};
 use crate::project::Project;
@@ -226,7 +226,7 @@ fn start(globals: &Globals, client: &Client, mut call: StartRun) -> Result<RunVi
     loop {
         let failure = match client.call(call.clone()) {
             Ok(run) => return Ok(run),
-            Err(failure) => or_too_old(client, "run commands", failure),
+            Err(failure) => failure,
         };
         upload::missing_image(globals, client, call.body.project.as_mut(), failure)?;
     }

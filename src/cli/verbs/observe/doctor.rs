@@ -66,7 +66,7 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
         Ok(view) if view.initialized => {
             let answers = Answers::fetch(&client, &view);
             if let Ok(status) = &answers.status {
-                warnings = deployments::warnings(status, &answers.known_problems());
+                warnings = deployments::warnings(status);
                 verdicts = survival::lines(&status.deployments);
             }
             let mut checks = daemon(&client, &view);
@@ -148,7 +148,7 @@ fn unanswered(client: &Client, failure: &Failure) -> Check {
 /// Checks the daemon itself.
 fn daemon(client: &Client, view: &ClusterView) -> Vec<Check> {
     let mut checks = vec![Check::ok("daemon", format!("listening on {}", client.server()))];
-    checks.push(version(answer(client, client.call(GetVersion {})), client.is_remote()));
+    checks.push(version(answer(client.call(GetVersion {})), client.is_remote()));
     if !view.initialized {
         checks.push(Check::warn("cluster", "not in a cluster", "jaco cluster init"));
     } else if !client.is_remote() {

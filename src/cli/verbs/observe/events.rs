@@ -1,7 +1,7 @@
 //! `jaco events`: lists and follows the changes in the cluster.
 
 use crate::connect::client::Client;
-use crate::connect::reconnect::{Reconnector, or_too_old, warn};
+use crate::connect::reconnect::{Reconnector, warn};
 use crate::output::{Table, print, show, show_item};
 use crate::time::{Zone, check_range, format_relative, now, parse_time_flag};
 use crate::{Failure, Format, Globals, Outcome, project};
@@ -66,13 +66,12 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Events) -> Outcome {
     let mut query = verb.query(now())?;
     query.target = project::filter(globals, client, verb.target.as_deref())?;
     let zone = verb.zone();
-    let outcome = if verb.follow {
+    if verb.follow {
         let canceled = Err(Failure::Silent(ErrorCode::Canceled.exit_code()));
         client.until_interrupted(follow(globals, client, query, zone)).unwrap_or(canceled)
     } else {
         list(globals, client, query, zone)
-    };
-    outcome.map_err(|failure| or_too_old(client, "show events", failure))
+    }
 }
 
 fn list(globals: &Globals, client: &Client, query: EventsQuery, zone: Zone) -> Outcome {

@@ -3,8 +3,7 @@
 pub(crate) mod past;
 
 use crate::connect::client::Client;
-use crate::connect::reconnect::{too_old, warn};
-use crate::connect::transfer::is_unknown_endpoint;
+use crate::connect::reconnect::warn;
 use crate::output::{Table, eprint_line, screen, show};
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, project};
@@ -81,10 +80,7 @@ pub(crate) fn watch(globals: &Globals, client: &Client, query: &StatsQuery) -> O
 }
 
 async fn measure(client: &Client, query: &StatsQuery) -> Result<StatsView, Failure> {
-    match client.request(GetStats { query: query.clone() }).await {
-        Err(failure) if is_unknown_endpoint(&failure) => Err(too_old(client, "measure replicas")),
-        reading => reading,
-    }
+    client.request(GetStats { query: query.clone() }).await
 }
 
 fn table(rows: &[ReplicaStats], width: Option<usize>) -> String {

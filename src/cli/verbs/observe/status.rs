@@ -155,7 +155,6 @@ fn is_in_failures(view: &StatusView, message: &str) -> bool {
 }
 
 fn routes(globals: &Globals, view: &StatusView) -> String {
-    let problems = view.problems.as_deref().unwrap_or_default();
     Table::of(&view.routes)
         .column("DOMAIN", |route| &route.domain)
         .column("PATH", |route| &route.path)
@@ -163,7 +162,7 @@ fn routes(globals: &Globals, view: &StatusView) -> String {
         .column("SERVICE", |route| &route.service)
         .optional("PORT", |route| route.port)
         .column("TLS", |route| &route.tls)
-        .column("READY", |route| ready_cell(route, problems))
+        .column("READY", |route| ready_cell(route, &view.problems))
         .spare(&["PORT", "DEPLOYMENT"])
         .fit(globals.width())
 }
@@ -259,7 +258,7 @@ fn other_problems(view: &StatusView) -> String {
     let shown = view.backup_problems.iter().chain(&view.diverged_copies);
     let shown = Vec::from_iter(shown.map(ProblemRow::from));
     let mut lines = String::new();
-    for problem in view.problems.iter().flatten() {
+    for problem in &view.problems {
         if !shown.iter().any(|row| row.kind == problem.kind && row.subject == problem.subject) {
             lines += &format!("{}: {} ({})\n", problem.kind, problem.summary, problem.remedy());
         }

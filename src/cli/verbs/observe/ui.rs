@@ -10,7 +10,6 @@ mod proxy;
 mod tests;
 
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::connect::server::Server;
 use crate::output::show_item;
 use crate::{Failure, Globals, Outcome, notice};
@@ -76,8 +75,7 @@ async fn serve(globals: &Globals, client: &Client, verb: &Ui) -> Outcome {
 
 /// Fails now, in the terminal, if the page would not work.
 async fn check_daemon(client: &Client) -> Outcome {
-    let overview = client.lines(GetOverview { query: OverviewQuery { watch: true } }).await;
-    let _stream = overview.map_err(|failure| or_too_old(client, "serve the dashboard", failure))?;
+    let _stream = client.lines(GetOverview { query: OverviewQuery { watch: true } }).await?;
     client.leave_unattended();
     // The stream holds the first connection, for which the user may have typed a password.
     if matches!(client.server(), Server::Ssh(_))

@@ -1,7 +1,6 @@
 //! `jaco why disk`: lists what takes the space of a node's disks, and the commands that free it.
 
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::{hanging, one_line, paragraphs, show};
 use crate::{Globals, Outcome};
 use jaco_endpoints::GetDisk;
@@ -15,8 +14,7 @@ const BYTES_MIN: u64 = 1 << 20;
 const SIZE_WIDTH: usize = 9;
 
 pub(crate) fn run(globals: &Globals, client: &Client, node: &str) -> Outcome {
-    let view = client.call(GetDisk { name: node.to_owned() });
-    let view = view.map_err(|failure| or_too_old(client, "measure disks", failure))?;
+    let view = client.call(GetDisk { name: node.to_owned() })?;
     show(globals, &view, || text(globals, &view));
     Ok(())
 }

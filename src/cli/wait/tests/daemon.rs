@@ -1,7 +1,7 @@
 //! [`Daemon`]: a server that lets a verb begin its wait, restarts, and then refuses the wait.
 
-use crate::connect::client::tests::{receive, respond};
-use jaco_endpoints::Route;
+use crate::connect::client::tests::{receive, respond, version_body};
+use jaco_endpoints::{Endpoint, GetVersion, Route};
 use std::io::BufReader;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
@@ -75,6 +75,9 @@ struct Script {
 impl Script {
     /// Returns `None` to close the connection.
     fn response(&mut self, request: &str) -> Option<(u16, String)> {
+        if is_for(&GetVersion::ROUTE, request) {
+            return Some((200, version_body(jaco_release::VERSION)));
+        }
         if let Some(index) = self.answers.iter().position(|(route, _)| is_for(route, request)) {
             return Some(self.answers.remove(index).1);
         }

@@ -79,7 +79,7 @@ fn listen(socket: &Path, responses: Value) -> Result<()> {
     Ok(())
 }
 
-/// Answers each request of a connection with the response for its path.
+/// Answers each request of a connection with the response for its path. `null` stands for none.
 fn serve(stream: UnixStream, responses: &Value) -> Result<()> {
     let mut stream = BufReader::new(stream);
     loop {
@@ -88,7 +88,7 @@ fn serve(stream: UnixStream, responses: &Value) -> Result<()> {
         let path = head.first().and_then(|line| line.split([' ', '?']).nth(1)).context("closed")?;
         let length = head.iter().find_map(|line| line.strip_prefix("Content-Length: "));
         stream.read_exact(&mut vec![0; length.unwrap_or("0").parse()?])?;
-        let (status, body) = match responses.get(path) {
+        let (status, body) = match responses.get(path).filter(|body| !body.is_null()) {
             Some(body) => (200, body.to_string()),
             None => (404, format!(r#"{{"error":{{"code":"not_found","message":"{path}"}}}}"#)),
         };

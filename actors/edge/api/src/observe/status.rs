@@ -160,7 +160,7 @@ fn status_view(
         written_files: crate::deploy::files::written(state, of.as_ref()),
         certs: certificates::visible_rows(api, of.as_ref()),
         backups: crate::cluster::recovery::backup_rows(api, state, caller),
-        problems: Some(listed.iter().map(ProblemRow::from).collect()),
+        problems: listed.iter().map(ProblemRow::from).collect(),
         backup_problems,
         diverged_copies,
         warnings: warnings.into_iter().chain(problems).chain(port_warnings).collect(),

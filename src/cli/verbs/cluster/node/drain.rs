@@ -4,7 +4,6 @@ mod deadline;
 
 use super::list::find;
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::work::{self, Remaining};
 use crate::output::{eprint_line, notice, show};
 use crate::time::parse_duration_flag;
@@ -18,7 +17,7 @@ use deadline::Deadline;
 use jaco_endpoints::view::{
     DrainNodeRequest, DrainPlanView, ErrorBody, NodeCondition, NodeState, NodeView, OperationView,
 };
-use jaco_endpoints::{DrainNode, ListNodes, ListReplicas, PlanDrain, ReplicasQuery};
+use jaco_endpoints::{DrainNode, ListNodes, PlanDrain};
 use jaco_model::{ErrorCode, Fault};
 use tokio::time::Instant;
 
@@ -96,9 +95,7 @@ fn request(verb: &Drain) -> Result<DrainNodeRequest, Failure> {
 }
 
 fn dry_run(globals: &Globals, client: &Client, host: &str, body: DrainNodeRequest) -> Outcome {
-    let plan = client
-        .call_promptly(PlanDrain { name: host.to_owned(), body })
-        .map_err(|failure| or_too_old(client, "preview a drain", failure))?;
+    let plan = client.call_promptly(PlanDrain { name: host.to_owned(), body })?;
     for warning in plan.moves.iter().flat_map(|planned| &planned.warnings).chain(&plan.warnings) {
         print_warning(globals, warning);
     }
@@ -172,7 +169,7 @@ impl Wait<'_> {
         if self.verb.detach || is_drained(&node) {
             return Ok(node);
         }
-        Err(drain_timeout_error(self.client, &node, self.verb.force)?.into())
+        Err(drain_timeout_error(&node, self.verb.force).into())
     }
 
     /// Returns the last view of the node, which may be from the deadline. The response to the drain
@@ -250,11 +247,7 @@ fn ended_early(node: &NodeView) -> Fault {
 }
 
 /// Builds the drain timeout error, which lists the remaining work.
-fn drain_timeout_error(
-    client: &Client,
-    node: &NodeView,
-    is_forced: bool,
-) -> Result<Fault, Failure> {
+fn drain_timeout_error(node: &NodeView, is_forced: bool) -> Fault {
     let host = &node.hostname;
     let message = format!("{host} is not empty yet; it stays cordoned and the drain continues");
     let hint = if is_forced {
@@ -263,12 +256,5 @@ fn drain_timeout_error(
         "`jaco status` shows why; --force ends runs, and stops replicas that cannot move"
     };
     let fault = Fault::new(ErrorCode::DrainTimeout, message).with_host(host).with("hint", hint);
-    if !node.remaining.is_empty() {
-        return Ok(work::with_remaining(fault, node));
-    }
-    // A daemon before 0.7 lists only replicas.
-    let query = ReplicasQuery { node: Some(host.clone()), ..Default::default() };
-    let rows = client.call(ListReplicas { query })?;
-    let left: Vec<&str> = rows.iter().map(|row| row.id.as_str()).collect();
-    Ok(fault.with("remaining", left.join(", ")))
+    work::with_remaining(fault, node)
 }

@@ -42,7 +42,7 @@ pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outco
     let body = RemoveNodeRequest { force: verb.force };
     let mut printed = Vec::new();
     if verb.force && !globals.yes && std::io::stdin().is_terminal() {
-        // The removal itself reports a refusal, and an older daemon has no preview.
+        // The removal itself reports a refusal.
         let plan = client.call_once(PlanNodeRemoval { name: host.clone(), query: body.clone() });
         let plan = plan.unwrap_or_default();
         plan.warnings.iter().for_each(|warning| print_warning(globals, warning));

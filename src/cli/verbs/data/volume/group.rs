@@ -2,7 +2,6 @@
 
 use super::failures::for_each;
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::{as_list, notice, show};
 use crate::verbs::deploy::apply::print_warning;
 use crate::wait::operations;
@@ -32,10 +31,7 @@ impl Subject {
         word: &str,
         replica: Option<&str>,
     ) -> Result<Subject, Failure> {
-        let list = |name: &str| -> Result<DataGroupsView, Failure> {
-            let listed = client.call(ListDataGroups { name: name.to_owned() });
-            listed.map_err(|failure| or_too_old(client, "act on a whole deployment", failure))
-        };
+        let list = |name: &str| client.call(ListDataGroups { name: name.to_owned() });
         Subject::resolve_with(globals, word, replica, list)
     }
 
@@ -137,9 +133,9 @@ impl Subject {
     }
 }
 
-/// Returns `None` for a deployment that the caller does not see, or a daemon without the endpoint.
+/// Returns `None` for a deployment that the caller does not see.
 fn if_known(listed: Result<DataGroupsView, Failure>) -> Result<Option<DataGroupsView>, Failure> {
-    let unknown = [ErrorCode::DeploymentNotFound, ErrorCode::Forbidden, ErrorCode::VersionSkew];
+    let unknown = [ErrorCode::DeploymentNotFound, ErrorCode::Forbidden];
     match listed {
         Err(failure) if unknown.iter().any(|code| failure.is(*code)) => Ok(None),
         listed => listed.map(Some),

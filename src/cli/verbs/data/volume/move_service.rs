@@ -7,7 +7,6 @@ pub(super) use several::Moves;
 use super::group::{Group, Subject, cancel_each};
 use super::switch::require_terminal_or_yes;
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::prompt::require_yes;
 use crate::output::work;
 use crate::output::{eprint_line, notice, show};
@@ -61,7 +60,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &MoveService) -> Out
     if verb.cancel && verb.dry_run {
         return Err(Failure::usage("--cancel cannot be combined with --dry-run"));
     }
-    let outcome = match Subject::resolve(globals, client, &verb.service, verb.replica.as_deref())? {
+    match Subject::resolve(globals, client, &verb.service, verb.replica.as_deref())? {
         subject if verb.cancel => cancel_each(globals, subject, |group: Group| {
             let (name, body) = group.into_request();
             client.call(CancelMove { name, body })
@@ -69,8 +68,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &MoveService) -> Out
         Subject::Service(group) if verb.dry_run => dry_run(globals, client, verb, &group),
         Subject::Service(group) => start_and_watch(globals, client, verb, &group),
         Subject::Deployment { name, groups } => move_all(globals, client, verb, &name, &groups),
-    };
-    outcome.map_err(|failure| or_too_old(client, "move a service", failure))
+    }
 }
 
 fn move_all(

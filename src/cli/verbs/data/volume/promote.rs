@@ -8,7 +8,6 @@ use super::group::{self, Group};
 use super::move_service;
 use super::switch::{OldData, Switch, require_terminal_or_yes};
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::notice;
 use crate::wait::moves::parse_max_downtime;
 use crate::wait::progress::parse_timeout;
@@ -117,11 +116,10 @@ impl Promote {
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Promote) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
-    let outcome = match verb.subject()? {
+    match verb.subject()? {
         Subject::Service(service) => promote_named(globals, client, verb, service, limit),
         Subject::LostNode(node) => lost_node::promote(globals, client, verb, node, limit),
-    };
-    outcome.map_err(|failure| or_too_old(client, "promote a copy", failure))
+    }
 }
 
 fn promote_named(

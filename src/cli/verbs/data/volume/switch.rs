@@ -132,9 +132,7 @@ impl Switch<'_> {
 
     /// Waits for each service and job to start on the new data.
     pub(super) fn await_starts(&self, globals: &Globals, client: &Client) -> Outcome {
-        // A daemon of 0.6.0 plans no order.
-        let order = if self.restart.order.is_empty() { self.services } else { &self.restart.order };
-        order.iter().try_for_each(|name| self.await_start(globals, client, name))
+        self.restart.order.iter().try_for_each(|name| self.await_start(globals, client, name))
     }
 
     fn await_start(&self, globals: &Globals, client: &Client, service: &str) -> Outcome {

@@ -3,7 +3,7 @@
 use super::Check;
 use jaco_endpoints::view::ChildView;
 
-/// Returns a check for each child that has failed, or else one for all. Older daemons list none.
+/// Returns a check for each child that has failed, or else one for all.
 pub(super) fn checks(children: &[ChildView]) -> Vec<Check> {
     let failed: Vec<Check> = children.iter().filter_map(failure).collect();
     if !failed.is_empty() || children.is_empty() {

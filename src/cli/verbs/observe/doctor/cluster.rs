@@ -9,7 +9,8 @@ use jaco_endpoints::view::{
 };
 
 pub(super) fn checks(view: &ClusterView, answers: &Answers) -> Vec<Check> {
-    let mut problems = Problems(answers.known_problems());
+    let listed = answers.status.as_ref().map(|status| status.problems.clone());
+    let mut problems = Problems(listed.unwrap_or_default());
     let mut checks = vec![problems.show_in(leader(view), &ProblemCode::NoLeader, None)];
     checks.extend(own_address(view));
     checks.extend(view.key_error.iter().map(|fault| {
@@ -30,10 +31,8 @@ pub(super) fn checks(view: &ClusterView, answers: &Answers) -> Vec<Check> {
     checks.extend(certificates(&answers.certificates, &mut problems));
     checks.extend(backups::checks(view, &answers.targets, &mut problems));
     checks.extend(problems.into_warnings());
-    if let Err(cause) = &answers.problems {
-        checks.push(Check::not_checked("problems", cause));
-    }
     if let Err(cause) = &answers.status {
+        checks.push(Check::not_checked("problems", cause));
         checks.push(Check::not_checked("deployments", cause));
     }
     checks
@@ -165,8 +164,7 @@ mod tests {
             ..ProblemRow::default()
         });
         Answers {
-            status: Ok(StatusView::default()),
-            problems: Ok(problems.collect()),
+            status: Ok(StatusView { problems: problems.collect(), ..StatusView::default() }),
             certificates: Ok(Vec::new()),
             targets: Ok(Vec::new()),
         }
@@ -191,11 +189,7 @@ mod tests {
         view.nodes[0].engine_version.clear();
         view.nodes[0].conditions.push(NodeCondition::EngineUnavailable);
         assert_eq!(findings(&view, &listing(&["engine_down"])), ["engine Fail: listed"]);
-        let older = Answers { problems: Err("too old".to_owned()), ..listing(&[]) };
-        assert_eq!(
-            findings(&view, &older),
-            ["engine Fail: Docker Engine does not answer", "problems NotChecked: too old"]
-        );
+        assert_eq!(findings(&view, &listing(&[])), ["engine Fail: Docker Engine does not answer"]);
     }
 
     #[test]
@@ -203,14 +197,13 @@ mod tests {
         let answers = Answers {
             certificates: Err("one".to_owned()),
             targets: Err("two".to_owned()),
-            problems: Err("three".to_owned()),
-            status: Err("four".to_owned()),
+            status: Err("three".to_owned()),
         };
         let expected = [
             "certificates NotChecked: one",
             "backups NotChecked: two",
             "problems NotChecked: three",
-            "deployments NotChecked: four",
+            "deployments NotChecked: three",
         ];
         assert_eq!(findings(&healthy(), &answers), expected);
     }

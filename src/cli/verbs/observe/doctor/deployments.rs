@@ -7,7 +7,8 @@ use jaco_endpoints::view::{
 };
 
 /// Returns a line for each such deployment or copy.
-pub(super) fn warnings(status: &StatusView, listed: &[ProblemRow]) -> Vec<String> {
+pub(super) fn warnings(status: &StatusView) -> Vec<String> {
+    let listed = &status.problems;
     let rows = status.deployments.iter().filter(|row| !is_explained(row, listed));
     let copies =
         status.diverged_copies.iter().filter(|copy| !listed.contains(&ProblemRow::from(*copy)));

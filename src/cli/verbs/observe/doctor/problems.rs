@@ -15,7 +15,7 @@ impl Problems {
     }
 
     /// Puts the problem of this kind and subject in the place of a check's own finding. That finding
-    /// stays if the list lacks it, as for a drained node or an older daemon.
+    /// stays if the list lacks it, as for a drained node.
     pub(super) fn show_in(
         &mut self,
         check: Check,

@@ -3,7 +3,6 @@
 use super::fit;
 use crate::Failure;
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use crate::output::check::{Check, Grade};
 use jaco_endpoints::GetAdvice;
 use jaco_endpoints::view::{Advice, AdviceResult, AdviceTopic};
@@ -20,10 +19,7 @@ pub(super) struct Production {
 
 /// Fetches the daemon's advice. Without an answer, no topic is checked.
 pub(super) fn fetch(client: &Client) -> Vec<Advice> {
-    client.call_once(GetAdvice {}).unwrap_or_else(|failure| {
-        let failure = or_too_old(client, "answer that", failure);
-        unchecked(cause(&failure))
-    })
+    client.call_once(GetAdvice {}).unwrap_or_else(|failure| unchecked(cause(&failure)))
 }
 
 pub(super) fn cause(failure: &Failure) -> &str {

@@ -2,8 +2,6 @@
 
 use super::{measure, size};
 use crate::connect::client::Client;
-use crate::connect::reconnect::too_old;
-use crate::connect::transfer::is_unknown_endpoint;
 use crate::output::{Table, eprint_line, notice, show};
 use crate::time::{Zone, now, parse_time_flag};
 use crate::{Failure, Globals, Outcome};
@@ -67,7 +65,6 @@ pub(super) fn run(
 fn usage(client: &Client, query: UsageQuery, service: Option<&str>) -> Result<UsageView, Failure> {
     let deployment = query.deployment.clone();
     let mut view = client.call(GetUsage { query }).map_err(|failure| match failure.fault() {
-        _ if is_unknown_endpoint(&failure) => too_old(client, "show the past"),
         Some(fault) if fault.code == ErrorCode::DeploymentNotFound => {
             fault.clone().with("hint", TARGETS).into()
         }

@@ -7,7 +7,6 @@ use super::http::{self, Incoming};
 use super::login::Login;
 use crate::Failure;
 use crate::connect::client::Client;
-use crate::connect::reconnect::or_too_old;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jaco_dashboard::{FILE_CACHING, MARKER, Provenance, REPLY_CACHING};
@@ -148,14 +147,22 @@ impl<'a> Proxy<'a> {
         http::response(303, &[UNCACHED, ("location", &location), ("set-cookie", &cookie)], b"")
     }
 
+    /// Explains an unknown endpoint: the page is of this version, and the daemon may be of the last.
+    fn or_too_old(&self, fault: Fault) -> Fault {
+        if !fault.is_about_endpoint() {
+            return fault;
+        }
+        let message = format!("the daemon at {} is too old to show this", self.client.server());
+        Fault::new(ErrorCode::VersionSkew, message).with("hint", "upgrade that node")
+    }
+
     /// Passes a reply on as it arrives. One that is cut short lacks its last chunk.
     async fn relay(&self, call: Request, browser: &mut WriteHalf<'_>) -> io::Result<()> {
         let mut reply = match self.client.relay(call).await {
             Ok(reply) => reply,
             Err(failure) => {
-                let failure = or_too_old(self.client, "serve the dashboard", failure);
                 let fault = failure.fault().cloned().ok_or(io::ErrorKind::Other)?;
-                return browser.write_all(&refusal(fault)).await;
+                return browser.write_all(&refusal(self.or_too_old(fault))).await;
             }
         };
         let (media_type, limit) = if reply.is_stream {

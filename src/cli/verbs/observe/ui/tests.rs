@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::connect::access::Target;
+use crate::connect::client::tests::version_body;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -71,10 +72,20 @@ impl Scene<'_> {
 
 /// Accepts a call that ends with `end`, and sends `response`. Returns the connection and the call.
 async fn respond(api: &UnixListener, end: &str, response: &str) -> (UnixStream, String) {
-    let (mut connection, _) = api.accept().await.unwrap();
+    let mut connection = accept_as(api, jaco_release::VERSION).await;
     let call = until(&mut connection, end).await;
     connection.write_all(response.as_bytes()).await.unwrap();
     (connection, call)
+}
+
+/// Accepts a connection, and answers the question for the version.
+async fn accept_as(api: &UnixListener, version: &str) -> UnixStream {
+    let (mut connection, _) = api.accept().await.unwrap();
+    until(&mut connection, "\r\n\r\n").await;
+    let body = version_body(version);
+    let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    connection.write_all(response.as_bytes()).await.unwrap();
+    connection
 }
 
 fn json(status: u16, body: &str) -> String {
@@ -225,12 +236,22 @@ fn a_restart_of_the_daemon_cuts_streams_and_gives_502_meanwhile() {
 }
 
 #[test]
+fn a_read_that_the_last_release_lacks_names_the_remedy() {
+    with_proxy(async |scene| {
+        let page = scene.log_in().await.concat();
+        let mut browser = scene.open("GET /v1/deployments/shop/recovery-points", &page, "").await;
+        let unknown = r#"{"error":{"code":"not_found","message":"","details":{"kind":"call"}}}"#;
+        respond(&scene.api, "\r\n\r\n", &json(404, unknown)).await;
+        let response = rest(&mut browser).await;
+        assert!(response.contains("version_skew") && response.contains("upgrade"), "{response}");
+    });
+}
+
+#[test]
 fn an_older_daemon_is_named_before_a_browser_opens() {
     with_client(async |client, socket| {
         let api = UnixListener::bind(socket).unwrap();
-        let unknown = r#"{"error":{"code":"not_found","message":"","details":{"kind":"call"}}}"#;
-        let unknown = json(404, unknown);
-        let (checked, _) = tokio::join!(check_daemon(client), respond(&api, "\r\n\r\n", &unknown));
+        let (checked, _) = tokio::join!(check_daemon(client), accept_as(&api, "v0.8.0"));
         assert!(checked.unwrap_err().is(ErrorCode::VersionSkew));
     });
 }

@@ -75,7 +75,7 @@ async fn check_views(caller: &Server, at: &str, seen: &mut BTreeSet<&str>) {
     let overview =
         caller.call(GetOverview { query: OverviewQuery { watch: false } }).await.unwrap();
     let listed = &overview.problems;
-    assert_eq!(status.problems, Some(listed.iter().map(ProblemRow::from).collect()), "{at}");
+    assert_eq!(status.problems, Vec::from_iter(listed.iter().map(ProblemRow::from)), "{at}");
 
     let is_same =
         |one: &Problem, other: &Problem| (one.kind, &one.subject) == (other.kind, &other.subject);

@@ -103,7 +103,7 @@ async fn a_lost_majority_is_the_only_problem_and_names_the_missing_nodes() {
     let summary = "a has no leader and accepts no changes: it cannot reach b";
     assert_eq!(problems, [(ProblemKind::NoLeader, summary)]);
     let status = server.call(GetStatus { query: Default::default() }).await.unwrap();
-    assert_eq!(status.problems, Some(vec![(&view.problems[0]).into()]));
+    assert_eq!(status.problems, [jaco_endpoints::view::ProblemRow::from(&view.problems[0])]);
     assert_eq!(view.nodes[1].conditions, [NodeCondition::Suspect, NodeCondition::Cordoned]);
 }
 
