@@ -175,7 +175,7 @@ jaco_model::open_enum! {
 }
 
 impl Exemption {
-    /// Returns its entry in `doing`. Releases up to 0.7.0 know it only by that, so it is fixed.
+    /// Returns its entry in `doing`.
     pub fn activity(&self) -> &str {
         match self {
             Exemption::Scheduled => "scheduled",
@@ -184,11 +184,5 @@ impl Exemption {
             Exemption::SkippedByRestore => "skipped by the restore",
             Exemption::Other(word) => word,
         }
-    }
-
-    /// The inverse of [`Exemption::activity`].
-    pub fn of_activity(activity: &str) -> Option<Exemption> {
-        let mut known = Exemption::WORDS.iter().copied().map(Exemption::from);
-        known.find(|exemption| exemption.activity() == activity)
     }
 }

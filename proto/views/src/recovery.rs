@@ -28,7 +28,7 @@ pub struct RecoveryView {
     pub survivors: Vec<SurvivorView>,
     /// The survivor with the highest last term, and then the highest last index.
     pub best: String,
-    /// The members that respond, but are too old to describe their log or have a closed peer port.
+    /// The members that respond, but do not describe their log, as with a closed peer port.
     pub undescribed: Vec<String>,
     /// The members that do not respond.
     pub absent: Vec<String>,

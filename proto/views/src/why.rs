@@ -74,23 +74,12 @@ pub struct WhyView {
 impl WhyView {
     /// Returns the summary without the words that a failed step repeats.
     pub fn short_summary(&self) -> &str {
-        // Daemons up to 0.7.0 send no headline.
-        let headline = self.headline.as_deref().or_else(|| {
-            let mut failed = self.chain.iter().filter(|step| !step.ok);
-            failed.find_map(|step| {
-                self.summary.strip_suffix(step.detail.as_str())?.strip_suffix(": ")
-            })
-        });
-        headline.unwrap_or(&self.summary)
+        self.headline.as_deref().unwrap_or(&self.summary)
     }
 
     /// Returns true if the conclusion is that work is in progress.
     pub fn is_waiting(&self) -> bool {
-        // Daemons up to 0.7.0 say so only in the summary.
-        self.waiting.unwrap_or_else(|| {
-            !self.ok
-                && self.summary.split(':').next().is_some_and(|start| start.contains("waiting at"))
-        })
+        self.waiting == Some(true)
     }
 }
 

@@ -284,8 +284,8 @@ fn line(service: &ServiceProgress) -> String {
 fn counts(service: &ServiceProgress) -> String {
     let ServiceProgress { wanted, running, failed, completed, .. } = service;
     // The counts say nothing about a scheduled service, or a job that a rollback went on without.
-    if let Some(exemption) = service.exemption() {
-        return with_activities(note_for(&exemption).to_owned(), service, 1);
+    if let Some(exemption) = &service.exemption {
+        return with_activities(note_for(exemption).to_owned(), service, 1);
     }
     // Old replicas keep serving until they are replaced, so "running" would be misleading.
     let replaced = service.is_replacing();
@@ -349,7 +349,6 @@ mod tests {
             failure: None,
             doing: doing.iter().map(|what| (*what).to_owned()).collect(),
         };
-        assert_eq!(line(&service(&["2 to be replaced"])), "  web 1/3 updated, 2 to be replaced");
         assert_eq!(line(&service(&["2 starting node-1"])), "  web 1/3 running, 2 starting node-1");
         let stated = ServiceProgress { replacing: Some(true), ..service(&["2 old"]) };
         assert_eq!(line(&stated), "  web 1/3 updated, 2 old");
@@ -357,14 +356,18 @@ mod tests {
         assert_eq!(line(&watched), "  web: the new version serves; watching it for 5s");
         let job = ServiceProgress { wanted: 1, completed: true, ..service(&[]) };
         assert_eq!(line(&job), "  web 1/1 completed");
-        assert_eq!(line(&service(&["scheduled"])), "  web scheduled");
-        let skipped = service(&["skipped by the rollback", "1 running node-1"]);
+        let exempted = |exemption, doing: &[&str]| ServiceProgress {
+            exemption: Some(exemption),
+            ..service(doing)
+        };
+        assert_eq!(line(&exempted(Exemption::Scheduled, &["scheduled"])), "  web scheduled");
+        let skipped = exempted(Exemption::SkippedByRollback, &["skipped", "1 running node-1"]);
         assert_eq!(
             line(&skipped),
             "  web is not started, because a rollback has skipped it, 1 running node-1"
         );
         assert_eq!(
-            line(&service(&["skipped by the restore"])),
+            line(&exempted(Exemption::SkippedByRestore, &["skipped"])),
             "  web is not run after the restore"
         );
         let exempt = ServiceProgress {
@@ -373,8 +376,6 @@ mod tests {
             ..service(&["timed", "a: b", "c", "d"])
         };
         assert_eq!(line(&exempt), "  web scheduled, a: b, c; d");
-        let crashed = service(&["1 pending a (container_exited): code 1", "1 to be replaced"]);
-        assert!(line(&crashed).ends_with(": code 1; 1 to be replaced"));
     }
 
     #[test]

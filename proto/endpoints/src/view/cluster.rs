@@ -158,7 +158,7 @@ pub struct ClusterView {
     /// The cores, long-lived tasks and threads of this node's daemon.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub children: Vec<ChildView>,
-    /// The proxy processes of this node. Version 0.6.0 and older have none.
+    /// The proxy processes of this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<ProxyView>,
     /// True between `restore --paused` and `cluster resume`.

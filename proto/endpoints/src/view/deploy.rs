@@ -296,26 +296,14 @@ pub struct ServiceProgress {
 }
 
 impl ServiceProgress {
-    /// Returns the reason why the counts do not apply.
-    pub fn exemption(&self) -> Option<Exemption> {
-        // Daemons up to 0.7.0 say so only in an activity.
-        self.exemption.clone().or_else(|| Exemption::of_activity(self.doing.first()?))
-    }
-
     /// Returns true if an entry of `doing` ends in the message of an error.
     pub fn has_message(&self, position: usize) -> bool {
-        match &self.with_message {
-            Some(positions) => positions.contains(&position),
-            // Daemons up to 0.7.0 send no positions.
-            None => self.doing.get(position).is_some_and(|what| what.contains(": ")),
-        }
+        self.with_message.as_ref().is_some_and(|positions| positions.contains(&position))
     }
 
     /// Returns true if an old replica waits for its replacement.
     pub fn is_replacing(&self) -> bool {
-        // Daemons up to 0.7.0 say so only in an activity.
-        self.replacing
-            .unwrap_or_else(|| self.doing.iter().any(|what| what.contains("to be replaced")))
+        self.replacing == Some(true)
     }
 }
 

@@ -42,7 +42,7 @@ impl Fault {
         Some(Fault { message: format!("{at}{sentence}"), ..self.clone() }.with_position(at))
     }
 
-    /// Builds the refusal that makes a client upload `path`. Clients up to 0.7.0 read its message.
+    /// Builds the refusal that makes a client upload `path`.
     pub fn not_uploaded(path: &str) -> Fault {
         let message = format!("{path} was not sent with the documents");
         Fault::new(ErrorCode::ValidationFailed, message)
@@ -55,9 +55,7 @@ impl Fault {
         if self.code != ErrorCode::ValidationFailed {
             return None;
         }
-        // Daemons up to 0.7.0 name the path only in the message.
         self.detail("missing_upload")
-            .or_else(|| self.message.strip_suffix(" was not sent with the documents"))
     }
 }
 
@@ -66,12 +64,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_upload_is_found_in_any_words_and_in_those_of_an_older_daemon() {
-        let fault = Fault::not_uploaded("./conf");
-        let older = Fault::new(fault.code, "./conf was not sent with the documents");
-        assert_eq!(fault.message, older.message, "older clients read it");
-        assert_eq!(older.missing_upload(), Some("./conf"));
-        let reworded = Fault { message: "send it".to_owned(), ..fault };
+    fn a_missing_upload_is_found_in_any_words() {
+        let reworded = Fault { message: "send it".to_owned(), ..Fault::not_uploaded("./conf") };
         assert_eq!(reworded.missing_upload(), Some("./conf"));
     }
 }

@@ -36,7 +36,7 @@ impl Fault {
     }
 
     pub fn has_paused_container(&self) -> bool {
-        // Nodes up to 0.7.0 say so only in the output.
+        // A report that 0.7.0 or an earlier release has stored says so only in the output.
         self.detail("container_paused") == Some("true")
             || self.output() == Some("the container is paused")
     }

@@ -44,8 +44,7 @@ impl Fault {
         match (self.deleted_deployment(), self.removed_volume()) {
             (Some(name), _) => format!("deployment \"{name}\" is being deleted"),
             (None, Some(name)) => format!("volume \"{name}\" is being removed"),
-            // Daemons up to 0.7.0 name it only in the message.
-            (None, None) => self.message.split(';').next().unwrap_or_default().to_owned(),
+            (None, None) => self.message.clone(),
         }
     }
 

@@ -241,7 +241,7 @@ mod tests {
 Fix: mend it
 ";
         assert_eq!(text(&Globals::plain(), &view), wanted);
-        assert_eq!(view.short_summary(), "broken at source_mesh");
+        assert_eq!(view.short_summary(), view.summary);
         let stated = WhyView { headline: Some("broken".to_owned()), ..view };
         assert_eq!(stated.short_summary(), "broken");
     }
