@@ -97,22 +97,13 @@ pub(super) fn paths_since(base: &str) -> Result<Vec<String>> {
     Ok(Vec::from_iter(paths))
 }
 
-/// Reports the entries of the table that no longer stand for a file, or for exactly one test.
-pub(super) fn violations(targets: &[Target]) -> Result<Vec<String>> {
+/// Reports the paths of the table that no longer stand for a file.
+pub(super) fn unused_paths() -> Result<Vec<String>> {
     let files = git_paths(root()?, &["ls-files", "--cached", "--others", "--exclude-standard"])?;
-    let tests = Vec::from_iter(targets.iter().flat_map(|target| &target.tests));
     let mut violations = Vec::new();
-    for area in &AREAS {
-        for part in area.paths {
-            if !files.iter().any(|path| is_product(path) && path.contains(part)) {
-                violations.push(format!("AREAS: no file of the product has {part} in its path"));
-            }
-        }
-        for lab in area.labs {
-            let n_matches = tests.iter().filter(|test| test.name.contains(lab)).count();
-            if n_matches != 1 {
-                violations.push(format!("AREAS: {lab} matches {n_matches} tests instead of one"));
-            }
+    for part in AREAS.iter().flat_map(|area| area.paths) {
+        if !files.iter().any(|path| is_product(path) && path.contains(part)) {
+            violations.push(format!("AREAS: no file of the product has {part} in its path"));
         }
     }
     Ok(violations)

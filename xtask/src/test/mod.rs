@@ -115,31 +115,27 @@ impl Test {
     }
 
     pub(crate) fn run(self) -> Result<ExitCode> {
-        if self.changed {
-            return self.run_changed();
-        }
-        if self.list {
+        if self.list && !self.changed {
             SUITES.iter().for_each(|suite| println!("{:<9} {}", suite.name, suite.about));
             return Ok(ExitCode::SUCCESS);
         }
         self.run_after(Phases::begin())
     }
 
-    fn run_changed(self) -> Result<ExitCode> {
-        self.suites()?;
-        let paths = changed::paths_since(self.since.as_deref().unwrap_or("main"))?;
-        let choice = Choice::new(&paths, &Target::all()?, &slow_tests()?)?;
-        println!("{choice}");
-        let filters = choice.tests();
-        if self.list || filters.is_empty() {
-            return Ok(ExitCode::SUCCESS);
-        }
-        let chosen = Test { suite: vec![&CHANGED], filters, lint: self.lint, ..Test::default() };
-        chosen.run_after(Phases::begin())
-    }
-
     fn run_after(self, phases: Phases) -> Result<ExitCode> {
         let suites = self.suites()?;
+        let targets = Target::all()?;
+        let slow = slow_tests()?;
+        let mut filter = self.filter();
+        if self.changed {
+            let paths = changed::paths_since(self.since.as_deref().unwrap_or("main"))?;
+            let choice = Choice::new(&paths, &targets, &slow)?;
+            println!("{choice}");
+            filter.words = choice.tests();
+            if self.list || filter.is_empty() {
+                return Ok(ExitCode::SUCCESS);
+            }
+        }
         if self.runs_all() {
             preflight::check()?;
         }
@@ -148,7 +144,9 @@ impl Test {
             build: if self.lint { DevBuild::Linted } else { DevBuild::Plain },
             builds_releases: self.all || suites.contains(&&RELEASES),
             writes_figures: self.write,
-            filter: self.filter(),
+            targets,
+            slow,
+            filter,
             journal,
             phases,
         };
@@ -181,6 +179,9 @@ impl Test {
             !self.resume && self.without.is_empty(),
             "--resume and --without need --all, without a suite, a package or a filter"
         );
+        if self.changed {
+            return Ok(vec![&CHANGED]);
+        }
         self.suite.iter().try_for_each(|suite| suite.check_filter(&self.filter()))?;
         Ok(if self.suite.is_empty() { vec![&DEFAULT] } else { self.suite.clone() })
     }
@@ -203,6 +204,7 @@ mod tests {
             assert_eq!(suites_of(&format!("--{name}")).unwrap(), name);
         }
         assert_eq!(suites_of("--suite s3 --plug --write").unwrap(), "s3 plug");
+        assert_eq!(suites_of("--changed").unwrap(), "changed");
         assert_eq!(suites_of("").unwrap(), "default");
     }
 

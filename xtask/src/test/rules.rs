@@ -7,6 +7,7 @@ use jaco_it::list;
 use jaco_lab::Release;
 use serde_json::Value;
 
+use super::areas::AREAS;
 use super::changed;
 use super::selection::{Filter, SLOW_LIST, Scope, Selection, slow_tests};
 use super::suites::DEFAULT_LABS;
@@ -15,31 +16,34 @@ use crate::workspace::{metadata_of_members, root};
 
 pub(crate) fn violations() -> Result<Vec<String>> {
     let targets = Target::all()?;
+    let slow = slow_tests()?;
+    let shared = || targets.iter().filter(|target| target.own_suite().is_none());
     let mut violations = crates_outside_cargo_test(&metadata_of_members()?, root()?)?;
-    for name in slow_tests()? {
-        violations.extend(unclear_name(SLOW_LIST, &name, &targets));
+    for name in &slow {
+        violations.extend(unclear_name(SLOW_LIST, name, shared()));
     }
     for name in DEFAULT_LABS {
-        violations.extend(unclear_name("DEFAULT_LABS", name, &targets));
+        violations.extend(unclear_name("DEFAULT_LABS", name, shared()));
     }
-    violations.extend(changed::violations(&targets)?);
-    violations.extend(misplaced_releases(&targets)?);
+    for name in AREAS.iter().flat_map(|area| area.labs) {
+        violations.extend(unclear_name("AREAS", name, &targets));
+    }
+    violations.extend(changed::unused_paths()?);
+    violations.extend(misplaced_releases(&targets, &slow)?);
     Ok(violations)
 }
 
 /// CI must run the last release, and the README's command none.
-fn misplaced_releases(targets: &[Target]) -> Result<Vec<String>> {
-    let slow = slow_tests()?;
+fn misplaced_releases(targets: &[Target], slow: &[String]) -> Result<Vec<String>> {
     let releases_of = |scope| {
-        Selection::new(targets, &slow, scope, &Filter::default()).map(|tests| tests.releases())
+        Selection::new(targets, slow, scope, &Filter::default()).map(|tests| tests.releases())
     };
     let mut violations = Vec::new();
     for release in releases_of(Scope::Default)? {
         violations.push(format!("the default suite would build {}", release.version));
     }
-    let [.., last_release] = Release::ALL;
-    if !releases_of(Scope::Extended)?.contains(&last_release) {
-        violations.push(format!("the extended suite has no test of {}", last_release.version));
+    if !releases_of(Scope::Extended)?.contains(&Release::LAST) {
+        violations.push(format!("the extended suite has no test of {}", Release::LAST.version));
     }
     Ok(violations)
 }
@@ -59,9 +63,12 @@ fn crates_outside_cargo_test(metadata: &Value, root: &Path) -> Result<Vec<String
 }
 
 /// A name in a list stands for each test whose name contains it.
-fn unclear_name(list: &str, name: &str, targets: &[Target]) -> Option<String> {
-    let shared = targets.iter().filter(|target| target.own_suite().is_none());
-    let tests = shared.flat_map(|target| &target.tests);
+fn unclear_name<'a>(
+    list: &str,
+    name: &str,
+    targets: impl IntoIterator<Item = &'a Target>,
+) -> Option<String> {
+    let tests = targets.into_iter().flat_map(|target| &target.tests);
     let n_matches = tests.filter(|test| test.name.contains(name)).count();
     if n_matches == 1 {
         return None;

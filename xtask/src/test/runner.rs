@@ -11,7 +11,7 @@ use jaco_lab::{
 };
 
 use super::journal::Journal;
-use super::selection::{Filter, Scope, Selection, slow_tests};
+use super::selection::{Filter, Scope, Selection};
 use super::suites::{Part, Suite};
 use super::targets::Target;
 use super::{nextest, omissions, packages};
@@ -30,6 +30,9 @@ pub(super) struct Runner {
     /// True if no test is left out for lack of a release's binary.
     pub(super) builds_releases: bool,
     pub(super) writes_figures: bool,
+    pub(super) targets: Vec<Target>,
+    /// The names in the list of slow tests.
+    pub(super) slow: Vec<String>,
     pub(super) filter: Filter,
     pub(super) journal: Journal,
     pub(super) phases: Phases,
@@ -113,8 +116,7 @@ impl Runner {
 
     fn run_tests(&mut self, suite: &Suite, scope: Scope, engine: EngineRelease) -> Result<bool> {
         let part = Part::Tests(scope);
-        let targets = Target::all()?;
-        let mut selection = Selection::new(&targets, &slow_tests()?, scope, &self.filter)?;
+        let mut selection = Selection::new(&self.targets, &self.slow, scope, &self.filter)?;
         if self.filter.is_empty() {
             preflight::check_build_space()?;
         }
@@ -135,12 +137,12 @@ impl Runner {
         if has_the_rest {
             // This also lints the slow tests. Each target is named, because `--tests` leaves out
             // those with `test = false`, even beside their `--test`.
-            let shared = targets.iter().filter(|target| target.own_suite().is_none());
+            let shared = self.targets.iter().filter(|target| target.own_suite().is_none());
             flags.extend(shared.flat_map(Target::cargo_flags));
         }
         self.install_and_build(&flags, &selection)?;
         if has_the_rest {
-            self.check_the_other_targets(&targets)?;
+            self.check_the_other_targets()?;
         }
 
         let mut nextest = nextest::command(self.build)?;
@@ -194,10 +196,10 @@ impl Runner {
     }
 
     /// Tests the client form. A linted build also compiles the code that this suite does not run.
-    fn check_the_other_targets(&mut self, targets: &[Target]) -> Result<()> {
+    fn check_the_other_targets(&mut self) -> Result<()> {
         if self.build == DevBuild::Linted {
             let mut build = self.build.cargo(&["build", "--workspace", "--bins"])?;
-            let others = targets.iter().filter(|target| target.own_suite().is_some());
+            let others = self.targets.iter().filter(|target| target.own_suite().is_some());
             self.phases
                 .run("lint the other suites", build.args(others.flat_map(Target::cargo_flags)))?;
         }
