@@ -36,15 +36,23 @@ pub struct Runbook {
 impl Runbook {
     pub fn new() -> Result<Runbook> {
         let directory = tempfile::tempdir()?;
-        let jaco = format!("exec '{}' --yes \"$@\"", jaco_binary()?.display());
         fs::create_dir(directory.path().join("bin"))?;
-        for (name, script) in [("jaco", jaco.as_str()), ("sudo", "exec \"$@\""), ("systemctl", "")]
-        {
-            let path = directory.path().join("bin").join(name);
-            fs::write(&path, format!("#!/bin/sh\n{script}\n"))?;
-            fs::set_permissions(path, fs::Permissions::from_mode(0o755))?;
-        }
-        Ok(Runbook { directory, project: ".".to_owned(), url: String::new() })
+        let manual = Runbook { directory, project: ".".to_owned(), url: String::new() };
+        manual.set_client(&jaco_binary()?)?;
+        manual.write_program("sudo", "exec \"$@\"")?;
+        manual.write_program("systemctl", "")?;
+        Ok(manual)
+    }
+
+    /// Sets the binary that the command `jaco` runs.
+    pub fn set_client(&self, binary: &Path) -> Result<()> {
+        self.write_program("jaco", &format!("exec '{}' --yes \"$@\"", binary.display()))
+    }
+
+    fn write_program(&self, name: &str, script: &str) -> Result<()> {
+        let path = self.dir().join("bin").join(name);
+        fs::write(&path, format!("#!/bin/sh\n{script}\n"))?;
+        Ok(fs::set_permissions(path, fs::Permissions::from_mode(0o755))?)
     }
 
     /// Returns an operator whose backup target is at `url`.

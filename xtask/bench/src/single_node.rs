@@ -130,7 +130,6 @@ fn wait_for_containers(node: &Node, label: &str) -> Result<()> {
 fn measure_idle(node: &Node, rest: Duration) -> Result<Vec<Figure>> {
     let pid = node.process().pid().context("the daemon is not running")?;
     let index = || node.raft_index().map(|index| index as f64);
-    // An earlier release has no proxy.
     let processes = [vec![pid], node.host().proxies()].concat();
     let total = |value: fn(u32) -> Result<f64>| -> Result<f64> {
         processes.iter().copied().map(value).sum()

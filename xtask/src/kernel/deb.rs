@@ -5,7 +5,6 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use jaco_lab::Release;
 
 use super::debian::{Base, Debian};
 use super::packages::System;
@@ -21,8 +20,7 @@ const CRASH: [&[u8; 19]; 2] = [b"LimitNOFILE=1048576", b"LimitSTACK=00016384"];
 /// Boots the guest twice and returns true if all steps passed.
 pub(super) fn test(cache: &Path, system: &System) -> Result<bool> {
     jaco_lab::ensure_programs(&[("minisign", "minisign")])?;
-    let guest =
-        Debian::stage(cache, system, &Base::PLAIN, Release::SECOND, include_str!("deb.sh"))?;
+    let guest = Debian::stage(cache, system, &Base::PLAIN, include_str!("deb.sh"))?;
     make_releases(&guest.root.join("opt"))?;
     guest.boot(&["deb", "deb-reboot"])
 }

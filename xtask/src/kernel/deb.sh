@@ -29,7 +29,7 @@ a_purge_keeps_the_configuration() {
     cmp /etc/jaco/jacod.yaml /root/edited.yaml
 }
 
-an_earlier_release_runs_a_service() {
+the_last_release_runs_a_service() {
     make_shop /root/shop
     mkdir /etc/systemd/system/jaco.service.d
     printf '[Service]\nEnvironment=DROP_IN=kept\n' >/etc/systemd/system/jaco.service.d/test.conf
@@ -111,7 +111,7 @@ a_package_after_a_removal_starts_nothing() {
     dpkg --remove jaco
 }
 
-the_earlier_release_is_upgraded_from_an_archive() {
+the_last_release_is_upgraded_from_an_archive() {
     /opt/jaco-old install
     systemctl enable jaco
     /opt/jaco-new self-upgrade --file /opt/good/*.tar.gz
@@ -128,11 +128,11 @@ a_takeover_keeps_the_listening_socket() {
 
 if [[ ${boot:?} == deb ]]; then
     run deb the_host_has_a_network a_new_package_starts_nothing a_purge_keeps_the_configuration \
-        an_earlier_release_runs_a_service a_crashing_upgrade_is_undone the_package_takes_over \
+        the_last_release_runs_a_service a_crashing_upgrade_is_undone the_package_takes_over \
         the_binary_leaves_changes_to_apt an_upgrade_restarts_and_enables_a_member
 else
     run deb-reboot the_host_has_a_network the_node_starts_at_boot \
         an_upgrade_leaves_a_stopped_daemon_stopped a_removal_keeps_data_and_containers \
-        a_package_after_a_removal_starts_nothing the_earlier_release_is_upgraded_from_an_archive \
+        a_package_after_a_removal_starts_nothing the_last_release_is_upgraded_from_an_archive \
         a_takeover_keeps_the_listening_socket the_daemon_never_crashed
 fi

@@ -46,13 +46,12 @@ pub(super) struct Debian<'a> {
 }
 
 impl<'a> Debian<'a> {
-    /// Stages a guest with `script`, an earlier release as /opt/jaco-old and this version as
+    /// Stages a guest with `script`, the last release as /opt/jaco-old and this version as
     /// /opt/jaco-new.
     pub(super) fn stage(
         cache: &Path,
         system: &'a System,
         base: &Base,
-        old: Release,
         script: &str,
     ) -> Result<Self> {
         println!("==> make a disk with Debian and JACO");
@@ -60,7 +59,7 @@ impl<'a> Debian<'a> {
         let root = cache.join("staged");
         output(Command::new("rm").arg("-rf").arg(&root))?;
         output(Command::new("cp").arg("-al").args([&installed, &root]))?;
-        populate_root(&root, system, old)?;
+        populate_root(&root, system)?;
         fs::write(root.join("opt/test.sh"), [include_str!("debian.sh"), script].concat())?;
         Ok(Self { root, system, kernel_arguments: base.kernel_arguments })
     }
@@ -73,7 +72,7 @@ impl<'a> Debian<'a> {
         script: &str,
     ) -> Result<Self> {
         let script = [include_str!("postgres.sh"), script].concat();
-        let guest = Self::stage(cache, system, base, Release::FIRST, &script)?;
+        let guest = Self::stage(cache, system, base, &script)?;
         let texts = [("password", "unused"), ("docker-entrypoint-initdb.d/empty.sql", "")];
         let image = ImageFiles::default().into_postgres_image(&texts, "postgres:15")?;
         fs::write(guest.root.join("opt/postgres.tar"), image)?;
@@ -120,14 +119,14 @@ fn bootstrap(cache: &Path, system: &System, base: &Base) -> Result<PathBuf> {
 }
 
 /// Adds modules, both versions of JACO and the unit of the test.
-fn populate_root(root: &Path, system: &System, old: Release) -> Result<()> {
+fn populate_root(root: &Path, system: &System) -> Result<()> {
     let modules = root.join("usr/lib/modules");
     fs::create_dir_all(&modules)?;
     output(Command::new("cp").arg("-al").args([system.modules(), modules]))?;
     output(Command::new("chroot").arg(root).args(["depmod", &system.version]))?;
     let legacy = ["update-alternatives", "--set", "iptables", "/usr/sbin/iptables-legacy"];
     output(Command::new("chroot").arg(root).args(legacy))?;
-    let old = old.binary()?;
+    let old = Release::LAST.binary()?;
     let new = jaco_it::jaco_binary()?;
     for (binary, place) in [(old, "opt/jaco-old"), (new, "opt/jaco-new")] {
         output(Command::new("strip").arg("-o").args([root.join(place), binary]))?;

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
-use jaco_lab::Release;
 
 use super::debian::{Base, Debian};
 use super::packages::System;
@@ -23,7 +22,7 @@ const BASE: Base = Base {
 /// Returns true if all steps passed.
 pub(super) fn test(cache: &Path, system: &System) -> Result<bool> {
     let script = include_str!("file_systems.sh");
-    let guest = Debian::stage(cache, system, &BASE, Release::FIRST, script)?;
+    let guest = Debian::stage(cache, system, &BASE, script)?;
     fs::write(guest.root.join("opt/mapped_writes.py"), include_str!("mapped_writes.py"))?;
     guest.boot(&[RUN])
 }

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
-use jaco_lab::Release;
 
 use super::debian::{Base, Debian};
 use super::packages::System;
@@ -18,7 +17,7 @@ const BASE: Base =
 
 /// Returns true if all steps passed. The second boot begins with the disk locked.
 pub(super) fn test(cache: &Path, system: &System) -> Result<bool> {
-    let guest = Debian::stage(cache, system, &BASE, Release::FIRST, include_str!("luks.sh"))?;
+    let guest = Debian::stage(cache, system, &BASE, include_str!("luks.sh"))?;
     let page = include_str!("../../../docs/reference/encryption.md");
     fs::write(guest.root.join("opt/encryption.md"), page)?;
     guest.boot(&["encrypt", "unlock"])

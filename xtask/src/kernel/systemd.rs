@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
-use jaco_lab::{ImageFiles, Release};
+use jaco_lab::ImageFiles;
 
 use super::debian::{Base, Debian};
 use super::packages::System;
@@ -15,7 +15,7 @@ pub(super) const RUN: &str = "systemd";
 /// The filter that selects the run in which the daemon tells a stop, a restart and a shutdown apart.
 pub(super) const STOPS_RUN: &str = "stops";
 
-/// The boots of each new disk: an installation over SSH, and an upgrade of the first release.
+/// The boots of each new disk: an installation over SSH, and an upgrade of the last release.
 const DISKS: [&[&str]; 2] = [&["ssh"], &["install", "reboot"]];
 
 /// Boots the guest from each disk and returns true if all steps passed.
@@ -42,5 +42,5 @@ fn add_streams(directory: &Path) -> Result<()> {
 }
 
 fn stage<'a>(cache: &Path, system: &'a System) -> Result<Debian<'a>> {
-    Debian::stage(cache, system, &Base::PLAIN, Release::FIRST, include_str!("systemd.sh"))
+    Debian::stage(cache, system, &Base::PLAIN, include_str!("systemd.sh"))
 }

@@ -192,7 +192,7 @@ a_stop_hands_the_entry_address_over() {
     retry has_entry -n second
 }
 
-the_first_release_runs_a_service() {
+the_last_release_runs_a_service() {
     make_shop /root/shop
     /opt/jaco-old install
     jaco cluster init
@@ -277,24 +277,17 @@ send_udp() {
     send_once udp "udp/192.168.7.1/$1" echo ip netns exec outside
 }
 
-# The store then has more sockets than the first release looks at.
-the_first_release_gets_its_ports_back() {
+only_proxy_is() { has_proxies 1 && cmp "/proc/$(proxies)/exe" "$1"; }
+
+# The way back, with hundreds of sockets in the store.
+the_last_release_gets_its_ports_back() {
     /opt/jaco-new install
     publish_udp 20000-20199
     retry prints '^40[0-9]$' stored
-    # For each socket that it opens, that release warns of all that are still closed. These 80,000
-    # lines would block it for longer than its watchdog allows in an emulated guest.
-    trap 'rm /run/systemd/system/jaco.service.d/quiet.conf; systemctl daemon-reload' EXIT
-    install -D /dev/stdin /run/systemd/system/jaco.service.d/quiet.conf <<END
-[Service]
-Environment=JACO_LOG=error
-END
-    systemctl daemon-reload
     /opt/jaco-old install
-    # That release does not retire the proxy, which would answer in its place.
-    retry has_proxies 0
+    # The proxy of this version would answer in its place.
+    retry only_proxy_is /opt/jaco-old
     retry from_outside
-    retry prints jacod ss -Hnlup4 sport 20199
     send_udp 20199
     wait
     grep echo /tmp/udp.reply
@@ -408,8 +401,8 @@ elif [[ $boot == ssh ]]; then
         the_unit_adds_the_entry_address a_second_node_joins the_entry_address_moves \
         a_stop_hands_the_entry_address_over
 elif [[ $boot == install ]]; then
-    run install the_host_has_a_network the_first_release_runs_a_service \
-        the_first_release_gets_its_ports_back \
+    run install the_host_has_a_network the_last_release_runs_a_service \
+        the_last_release_gets_its_ports_back \
         an_upgrade_keeps_the_container doctor_names_the_ports_that_ufw_closes \
         a_service_with_files_starts files_and_secrets_are_readable resolv_conf_is_as_under_docker \
         names_and_ports_work_behind_ufw the_daemon_never_crashed clients_wait_during_a_restart

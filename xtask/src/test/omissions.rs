@@ -55,8 +55,7 @@ fn leave_out_conda_forge(selection: &mut Selection) -> Option<String> {
 
 /// Only the last release is built unasked, because each build takes many minutes.
 fn leave_out_release(selection: &mut Selection, release: Release) -> Result<Option<String>> {
-    let is_last = Release::ALL.last() == Some(&release);
-    if release.is_at_hand()? || (is_last && release.is_in_history()) {
+    if release.is_at_hand()? || (release == Release::LAST && release.is_in_history()) {
         return Ok(None);
     }
     let names = selection.skip_where(|_, test| test.name.contains(release.test_word));

@@ -186,6 +186,11 @@ impl Node {
         Engine::new(self.daemon.socket())
     }
 
+    /// Sets the binary of later commands, which is otherwise that of the first daemon.
+    pub fn set_client(&mut self, binary: &Path) {
+        self.jaco = binary.to_owned();
+    }
+
     /// Returns a CLI handle that does not borrow the node and survives daemon restarts.
     #[must_use]
     pub fn caller(&self) -> Caller {

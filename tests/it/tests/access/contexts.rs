@@ -10,8 +10,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Stack, jaco_binary, list, probe, with_cluster, with_cluster_of};
-use jaco_lab::{Laptop, Release, SUDO_USER, until, until_true};
+use jaco_it::{Cluster, Run, Stack, jaco_binary, list, probe, with_cluster};
+use jaco_lab::{Laptop, SUDO_USER, until, until_true};
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -327,23 +327,4 @@ fn a_purge_spares_the_current_context(c: &Cluster, user: &User) -> Result<()> {
     ensure!((remote.containers("shop")?, remote.host().ssh_logins()?) == before);
     ensure!(remote.ok(&["get", "deployments"])?[0]["name"] == "shop");
     Ok(())
-}
-
-#[test]
-fn a_cluster_of_release_0_5_is_used_over_ssh_as_soon_as_one_node_is_upgraded() -> Result<()> {
-    let old = Release::SECOND.binary()?;
-    with_cluster_of(&old, "access-old", 3, 2, |c| {
-        let user = User::new(c)?;
-        c.node(0).host().serve_ssh(&old)?;
-        user.fails("--server ssh://node-1 ps", "version_skew", "upgrade jaco on that host")?;
-
-        c.node_mut(1).daemon().restart_as(&jaco_binary()?)?;
-        c.healthy(&[0, 1])?;
-        user.ok("context add prod --server ssh://node-1 --server ssh://node-2 --use")?;
-        let stack = shop()?;
-        user.ok(&format!("apply {}", stack.path()))?;
-        ensure!(c.nodes_running("shop", "web")?.len() == 1);
-        ensure!(user.ok("ps")?.stdout.contains("shop-web-0"));
-        Ok(())
-    })
 }

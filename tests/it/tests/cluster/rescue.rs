@@ -144,43 +144,8 @@ fn a_removed_node_returns(c: &mut Cluster, manual: &Runbook) -> Result<()> {
 }
 
 #[test]
-fn the_learner_of_a_cluster_of_release_0_5_is_rescued_with_its_daemon_stopped() -> Result<()> {
-    rescue_the_learner(Release::SECOND)
-}
-
-#[test]
-fn the_learner_of_a_cluster_of_release_0_6_is_rescued_with_its_daemon_stopped() -> Result<()> {
-    rescue_the_learner(Release::THIRD)
-}
-
-#[test]
-fn the_learner_of_a_cluster_of_release_0_7_is_rescued_with_its_daemon_stopped() -> Result<()> {
-    rescue_the_learner(Release::FOURTH)
-}
-
-#[test]
-fn the_learner_of_a_cluster_of_release_0_8_is_rescued_with_its_daemon_stopped() -> Result<()> {
-    rescue_the_learner(Release::FIFTH)
-}
-
-#[test]
 fn the_learner_of_a_cluster_of_release_0_9_is_rescued_with_its_daemon_stopped() -> Result<()> {
-    rescue_the_learner(Release::SIXTH)
-}
-
-/// The learner names the loss of the only voter, and the way out.
-fn the_learner_misses_its_leader(c: &Cluster, learner: usize) -> Result<()> {
-    until_true("the learner to miss its leader", Duration::from_secs(60), || {
-        Ok(c.node(learner).view()?["leader"].as_str().is_none_or(str::is_empty))
-    })?;
-    let error = c.node(learner).fails(1, &["network", "create", "refused"])?;
-    ensure!(error["code"] == "quorum_lost", "{error:#}");
-    ensure!(error["details"]["hint"].to_string().contains("jaco cluster recover"), "{error:#}");
-    Ok(())
-}
-
-fn rescue_the_learner(release: Release) -> Result<()> {
-    with_classic_store(&release.binary()?, "home", 2, 2, |c| {
+    with_classic_store(&Release::LAST.binary()?, "home", 2, 2, |c| {
         let manual = Runbook::new()?;
         apply_shop(c, 2)?;
         let containers = c.start_times("shop")?;
@@ -199,8 +164,19 @@ fn rescue_the_learner(release: Release) -> Result<()> {
         c.node(learner).ok(&["network", "create", "alone"])?;
         c.node_mut(voter).daemon().spawn()?;
         reach_epoch(c, &[0, 1], 2)?;
-        ensure!(c.node(voter).view()?["features"]["level"] == release.level);
+        ensure!(c.node(voter).view()?["features"]["level"] == Release::LAST.level);
         ensure!(c.start_times("shop")? == containers, "containers were replaced");
         Ok(())
     })
+}
+
+/// The learner names the loss of the only voter, and the way out.
+fn the_learner_misses_its_leader(c: &Cluster, learner: usize) -> Result<()> {
+    until_true("the learner to miss its leader", Duration::from_secs(60), || {
+        Ok(c.node(learner).view()?["leader"].as_str().is_none_or(str::is_empty))
+    })?;
+    let error = c.node(learner).fails(1, &["network", "create", "refused"])?;
+    ensure!(error["code"] == "quorum_lost", "{error:#}");
+    ensure!(error["details"]["hint"].to_string().contains("jaco cluster recover"), "{error:#}");
+    Ok(())
 }

@@ -32,18 +32,9 @@ fn a_database_in_sync_loses_no_commit_with_its_host() -> Result<()> {
 }
 
 #[test]
-fn a_database_in_sync_on_release_0_8_is_upgraded_and_loses_no_commit_with_its_host() -> Result<()> {
-    upgrade_in_sync_and_lose_the_host(Release::FIFTH)
-}
-
-#[test]
 fn a_database_in_sync_on_release_0_9_is_upgraded_and_loses_no_commit_with_its_host() -> Result<()> {
-    upgrade_in_sync_and_lose_the_host(Release::SIXTH)
-}
-
-fn upgrade_in_sync_and_lose_the_host(release: Release) -> Result<()> {
     let new = jaco_binary()?;
-    with_three_nodes(&release.binary()?, "sync-upgrade", |c| {
+    with_three_nodes(&Release::LAST.binary()?, "sync-upgrade", |c| {
         let bank = sync::open(c, Database::Postgres)?;
         let containers = c.start_times("bank")?;
         // The leader comes last, as in `jaco cluster upgrade`.

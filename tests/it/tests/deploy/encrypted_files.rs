@@ -17,23 +17,8 @@ fn only_the_container_gets_the_decrypted_files() -> Result<()> {
 }
 
 #[test]
-fn a_daemon_of_release_0_6_gets_decrypted_files() -> Result<()> {
-    with_cluster_of(&Release::THIRD.binary()?, "encrypted-6", 1, 1, deploy_and_edit)
-}
-
-#[test]
-fn a_daemon_of_release_0_7_gets_decrypted_files() -> Result<()> {
-    with_cluster_of(&Release::FOURTH.binary()?, "encrypted-7", 1, 1, deploy_and_edit)
-}
-
-#[test]
-fn a_daemon_of_release_0_8_gets_decrypted_files() -> Result<()> {
-    with_cluster_of(&Release::FIFTH.binary()?, "encrypted-8", 1, 1, deploy_and_edit)
-}
-
-#[test]
 fn a_daemon_of_release_0_9_gets_decrypted_files() -> Result<()> {
-    with_cluster_of(&Release::SIXTH.binary()?, "encrypted-9", 1, 1, deploy_and_edit)
+    with_cluster_of(&Release::LAST.binary()?, "encrypted-9", 1, 1, deploy_and_edit)
 }
 
 fn deploy_and_edit(cluster: &mut Cluster) -> Result<()> {

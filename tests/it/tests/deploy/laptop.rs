@@ -35,35 +35,11 @@ fn a_project_travels_from_a_laptop() -> Result<()> {
 }
 
 #[test]
-fn a_daemon_of_release_0_5_takes_uploads_that_outlast_its_upgrade() -> Result<()> {
-    uploads_outlast_an_upgrade(Release::SECOND, "laptop-5")
-}
-
-#[test]
-fn a_daemon_of_release_0_6_takes_uploads_that_outlast_its_upgrade() -> Result<()> {
-    uploads_outlast_an_upgrade(Release::THIRD, "laptop-6")
-}
-
-#[test]
-fn a_daemon_of_release_0_7_takes_uploads_that_outlast_its_upgrade() -> Result<()> {
-    uploads_outlast_an_upgrade(Release::FOURTH, "laptop-7")
-}
-
-#[test]
-fn a_daemon_of_release_0_8_takes_uploads_that_outlast_its_upgrade() -> Result<()> {
-    uploads_outlast_an_upgrade(Release::FIFTH, "laptop-8")
-}
-
-#[test]
 fn a_daemon_of_release_0_9_takes_uploads_that_outlast_its_upgrade() -> Result<()> {
-    uploads_outlast_an_upgrade(Release::SIXTH, "laptop-9")
-}
-
-fn uploads_outlast_an_upgrade(release: Release, name: &str) -> Result<()> {
-    with_cluster_of(&release.binary()?, name, 3, 1, |c| {
+    with_cluster_of(&Release::LAST.binary()?, "laptop-9", 3, 1, |c| {
         let laptop = connect_laptop(c)?;
         let shop = checkout(0, 0o644)?;
-        an_older_daemon_takes_uploads(c, &shop)?;
+        the_last_release_takes_uploads(c, &shop)?;
         let containers = c.start_times("shop")?;
         c.node_mut(0).daemon().restart_as(&jaco_binary()?)?;
         c.healthy(&[0])?;
@@ -92,7 +68,7 @@ fn checkout(owner: u32, mode: u32) -> Result<Stack> {
     Ok(stack)
 }
 
-fn an_older_daemon_takes_uploads(c: &Cluster, shop: &Stack) -> Result<()> {
+fn the_last_release_takes_uploads(c: &Cluster, shop: &Stack) -> Result<()> {
     c.node(0).apply(shop)?;
     let jaco = |args: &[&str]| {
         let mut command = c.node(0).host().command(jaco_binary()?);

@@ -1,4 +1,4 @@
-//! `jaco cluster upgrade` takes three hosts of an earlier release to this version, under load.
+//! `jaco cluster upgrade` takes three hosts of the last release to this version, under load.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -20,7 +20,6 @@ const UPGRADE: &str = "--server ssh://root@node-1 cluster upgrade";
 struct Trial<'a> {
     site: Site<'a>,
     publisher: Publisher,
-    release: Release,
 }
 
 impl Trial<'_> {
@@ -88,7 +87,7 @@ fn a_crashing_daemon_is_taken_back_and_the_others_are_untouched(t: &Trial<'_>) -
     ensure!(error["code"] == "upgrade_failed" && error["details"]["gate"] == "start", "{error:#}");
     println!("the failed installation and the way back took {times:?} ms");
     for (server, host) in t.site.servers.iter().enumerate() {
-        ensure!(t.jaco_on(server, "version --full")?["server_version"] == t.release.version);
+        ensure!(t.jaco_on(server, "version --full")?["server_version"] == Release::LAST.version);
         if report["nodes"][0]["host"] != host.name() {
             is_unchanged(host, &before[server])?;
         }
@@ -110,7 +109,7 @@ fn a_signed_release_reaches_all_nodes_and_the_leader_last(t: &Trial<'_>) -> Resu
         states(&report)? == ["upgraded"; 3] && report["nodes"][2]["host"] == leader,
         "{report:#}"
     );
-    ensure!(report["from"] == t.release.version && report["to"] == VERSION, "{report:#}");
+    ensure!(report["from"] == Release::LAST.version && report["to"] == VERSION, "{report:#}");
     ensure!(report["way_back"].to_string().contains("can go back"), "{report:#}");
 
     // One node goes back with the old version's own `install`, and the next run repeats only it.
@@ -171,32 +170,18 @@ fn under_load(t: &Trial<'_>, line: &str) -> Result<(jaco_it::Run, Vec<u64>)> {
 
 #[test]
 fn three_nodes_of_release_0_9_are_upgraded_under_load_or_not_at_all() -> Result<()> {
-    with_three_nodes_of(Release::SIXTH, "rolling-up", |t| {
-        upgrades_touch_no_container(t)?;
-        a_majority_is_given_up_only_on_request_and_is_not_needed(t)
-    })
-}
-
-#[test]
-fn three_nodes_of_release_0_8_are_upgraded_under_load_or_not_at_all() -> Result<()> {
-    with_three_nodes_of(Release::FIFTH, "rolling-8", upgrades_touch_no_container)
-}
-
-#[test]
-fn three_nodes_of_release_0_7_are_upgraded_under_load_or_not_at_all() -> Result<()> {
-    with_three_nodes_of(Release::FOURTH, "rolling-7", upgrades_touch_no_container)
-}
-
-/// That release has no proxy of its own.
-#[test]
-fn three_nodes_of_release_0_6_are_upgraded_under_load_or_not_at_all() -> Result<()> {
-    with_three_nodes_of(Release::THIRD, "rolling-6", upgrades_touch_no_container)
-}
-
-/// That release has no `cluster upgrade`, and its unit lacks capabilities.
-#[test]
-fn three_nodes_of_release_0_5_are_upgraded_under_load_or_not_at_all() -> Result<()> {
-    with_three_nodes_of(Release::SECOND, "rolling-old", upgrades_touch_no_container)
+    let binary = Release::LAST.binary()?;
+    let lab = Lab::up(LabOptions::new("rolling-up", 4))?;
+    let t = Trial { site: Site::of(&lab)?, publisher: Publisher::new()? };
+    let run = || {
+        let old = t.publisher.dir().join("old");
+        std::fs::copy(binary, &old)?;
+        install_the_release(&t, &old)?;
+        upgrades_touch_no_container(&t)?;
+        a_majority_is_given_up_only_on_request_and_is_not_needed(&t)
+    };
+    run().with_context(|| t.site.logs())?;
+    lab.down()
 }
 
 fn upgrades_touch_no_container(t: &Trial<'_>) -> Result<()> {
@@ -206,22 +191,4 @@ fn upgrades_touch_no_container(t: &Trial<'_>) -> Result<()> {
     a_signed_release_reaches_all_nodes_and_the_leader_last(t)?;
     ensure!(t.containers()? == containers, "a container was restarted or replaced");
     Ok(())
-}
-
-fn with_three_nodes_of(
-    release: Release,
-    name: &str,
-    test: impl FnOnce(&Trial<'_>) -> Result<()>,
-) -> Result<()> {
-    let binary = release.binary()?;
-    let lab = Lab::up(LabOptions::new(name, 4))?;
-    let t = Trial { site: Site::of(&lab)?, publisher: Publisher::new()?, release };
-    let run = || {
-        let old = t.publisher.dir().join("old");
-        std::fs::copy(binary, &old)?;
-        install_the_release(&t, &old)?;
-        test(&t)
-    };
-    run().with_context(|| t.site.logs())?;
-    lab.down()
 }

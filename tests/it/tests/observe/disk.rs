@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{
-    IMAGE, Node, Run, jaco_binary, list, probe, with_classic_store, with_cluster, with_cluster_of,
-    with_engines,
+    IMAGE, Node, Run, jaco_binary, list, probe, with_classic_store, with_cluster, with_engines,
 };
-use jaco_lab::{Browser, EngineRelease, Release, SmallDisk, Ui, until, until_true};
+use jaco_lab::{Browser, EngineRelease, SmallDisk, Ui, until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -118,28 +117,6 @@ fn a_short_disk_loses_removed_images_before_kept_logs() -> Result<()> {
         let view = measure(node)?;
         ensure!(view["file_systems"][0]["warning"].to_string().contains("full"), "{view:#}");
         item(&view, "kept_logs", "shop").map(drop)
-    })
-}
-
-#[test]
-fn a_node_of_release_0_8_is_too_old_to_measure_its_disk() -> Result<()> {
-    with_cluster_of(&Release::FIFTH.binary()?, "disk-skew", 2, 2, |c| {
-        c.node_mut(0).daemon().restart_as(&jaco_binary()?)?;
-        c.healthy(&[0, 1])?;
-        let why = |asked: usize, about: usize| {
-            let script = format!("$JACO why disk {}", c.node(about).name());
-            Run::of(&mut c.node(asked).bash(&script)?)
-        };
-        why(0, 0)?.exits(0)?;
-        let refusal = why(0, 1)?.exits(1)?.stderr;
-        ensure!(refusal.contains("node-2: its daemon is older than release 0.9"), "{refusal}");
-        let refusal = why(1, 1)?.exits(1)?.stderr;
-        ensure!(refusal.contains("too old to measure disks"), "{refusal}");
-
-        c.node_mut(1).daemon().restart_as(&jaco_binary()?)?;
-        c.healthy(&[0, 1])?;
-        let view = Run::of(&mut c.node(0).bash("$JACO why disk node-2 -o json")?)?.json()?;
-        item(&view, "store", &c.node(1).daemon_dir().join("raft").to_string_lossy()).map(drop)
     })
 }
 

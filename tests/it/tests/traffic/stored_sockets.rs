@@ -24,7 +24,7 @@ const ANSWER: &[u8] = b"\x80\0\x01\0\x01";
 
 const PORTS: [&str; 3] = ["9000:9000/tcp", "9000:9000/udp", "80:9000/udp"];
 
-/// The number of sockets that this version stores for IPv4.
+/// The number of sockets that a daemon stores for IPv4.
 const STORED: usize = 7;
 
 #[test]
@@ -44,43 +44,18 @@ fn clients_wait_while_no_daemon_runs() -> Result<()> {
     })
 }
 
-/// That release keeps only the sockets of routes.
-#[test]
-fn release_0_5_starts_with_the_stored_sockets() -> Result<()> {
-    go_back_and_forth(Release::SECOND, 2)
-}
-
-#[test]
-fn release_0_6_starts_with_the_stored_sockets() -> Result<()> {
-    go_back_and_forth(Release::THIRD, STORED)
-}
-
-#[test]
-fn release_0_7_starts_with_the_stored_sockets() -> Result<()> {
-    go_back_and_forth(Release::FOURTH, STORED)
-}
-
-#[test]
-fn release_0_8_starts_with_the_stored_sockets() -> Result<()> {
-    go_back_and_forth(Release::FIFTH, STORED)
-}
-
 #[test]
 fn release_0_9_starts_with_the_stored_sockets() -> Result<()> {
-    go_back_and_forth(Release::SIXTH, STORED)
-}
-
-fn go_back_and_forth(release: Release, stored_by_release: usize) -> Result<()> {
     // The release creates the cluster, so that it can read the data later.
-    let old = release.binary()?;
-    with_cluster_of(&old, &format!("stored-{}", release.level), 1, 1, |c| {
+    let old = Release::LAST.binary()?;
+    with_cluster_of(&old, "stored-9", 1, 1, |c| {
         let node = c.node_mut(0);
         let (_stack, store) = serve_with_a_store(node)?;
         // The replies must come from the release.
         node.daemon().kill()?;
         node.host().kill_proxies()?;
-        start(node, &store, &old, stored_by_release).context("the way back")?;
-        start(node, &store, &jaco_binary()?, STORED)
+        start(node, &store, &old).context("the way back")?;
+        start(node, &store, &jaco_binary()?)
     })
 }
 
@@ -89,18 +64,18 @@ fn serve_with_a_store(node: &mut Node) -> Result<(Stack, FdStore)> {
     let store = FdStore::open(&node.host().run_dir().join("notify.sock"))?;
     let stack = node.deploy("shop", shop(&PORTS))?;
     node.daemon().set_store(&store);
-    start(node, &store, &jaco_binary()?, STORED)?;
+    start(node, &store, &jaco_binary()?)?;
     Ok((stack, store))
 }
 
-/// Replaces the daemon, and waits until it serves and the store has `stored` sockets for IPv4.
-fn start(node: &mut Node, store: &FdStore, binary: &Path, stored: usize) -> Result<()> {
+/// Replaces the daemon, and waits until it serves and the store has all sockets for IPv4.
+fn start(node: &mut Node, store: &FdStore, binary: &Path) -> Result<()> {
     node.daemon().kill()?;
     node.daemon().set_binary(binary);
     node.daemon().start_again()?;
     wait_until_served(node)?;
     let ipv4 = || store.names().iter().filter(|name| !name.contains('[')).count();
-    until_true("the sockets in the store", TIMEOUT, || Ok(ipv4() == stored))
+    until_true("the sockets in the store", TIMEOUT, || Ok(ipv4() == STORED))
         .with_context(|| format!("{:?}", store.names()))
 }
 

@@ -15,7 +15,7 @@ use crate::run::run;
 /// The variable that names a directory with a file `COMMIT/jaco.xz` for each release.
 const PACKED_RELEASES: &str = "JACO_TEST_RELEASES";
 
-/// A released version of JACO.
+/// A released version of JACO whose binary a test runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Release {
     pub commit: &'static str,
@@ -27,20 +27,16 @@ pub struct Release {
 }
 
 impl Release {
-    pub const FIRST: Self =
+    pub const V0_1: Self =
         Self { commit: "a6b64f8", version: "v0.1.0", level: 1, test_word: "release_0_1" };
-    pub const SECOND: Self =
-        Self { commit: "1049ead8", version: "v0.5.0", level: 5, test_word: "release_0_5" };
-    pub const THIRD: Self =
-        Self { commit: "c8c58d2f", version: "v0.6.0", level: 6, test_word: "release_0_6" };
-    pub const FOURTH: Self =
+    pub const V0_7: Self =
         Self { commit: "955787ee", version: "v0.7.0", level: 7, test_word: "release_0_7" };
-    pub const FIFTH: Self =
+    pub const V0_8: Self =
         Self { commit: "421d05ab", version: "v0.8.0", level: 8, test_word: "release_0_8" };
-    pub const SIXTH: Self =
+    /// The only release that runs beside this version. The older ones only write data for it.
+    pub const LAST: Self =
         Self { commit: "033da446", version: "v0.9.0", level: 9, test_word: "release_0_9" };
-    pub const ALL: [Self; 6] =
-        [Self::FIRST, Self::SECOND, Self::THIRD, Self::FOURTH, Self::FIFTH, Self::SIXTH];
+    pub const ALL: [Self; 4] = [Self::V0_1, Self::V0_7, Self::V0_8, Self::LAST];
 
     /// Returns true if the binary needs no build.
     pub fn is_at_hand(self) -> Result<bool> {

@@ -53,7 +53,7 @@ const TEST_PROGRAMS: [(&str, &str); 10] = [
     ("minisign", "minisign"),
     ("musl-gcc", "musl-tools"),
     ("nano", "nano"),
-    // The first release needs it to build.
+    // The build of release 0.1.0 needs it.
     ("protoc", "protobuf-compiler"),
     (python::PIP, "python3-pip"),
     ("tmux", "tmux"),

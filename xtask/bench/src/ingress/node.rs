@@ -29,9 +29,7 @@ pub(super) fn on_node(
         let (binary, hosts) = (binary.to_owned(), hosts.to_vec());
         let cluster = netns.run(move || Jaco::start(&binary, &hosts))?;
         cluster.apply_compose("bench", compose(&directory), true)?;
-        let daemon = *cluster.pids().first().context("no daemon")?;
-        // The daemon of an earlier release serves the routes itself.
-        let proxy = host.proxies().pop().unwrap_or(daemon);
+        let proxy = host.proxies().pop().context("no proxy")?;
         measure(&Testbed::start(netns, inspect(host, proxy)?, directory)?)
     })
 }

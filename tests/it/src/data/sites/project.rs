@@ -27,7 +27,7 @@ const FIRST_COPY_TIMEOUT: Duration = Duration::from_mins(20);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys {
     Project,
-    /// In each service with data, which release 0.7.0 accepts too.
+    /// In each service with data.
     Services,
 }
 

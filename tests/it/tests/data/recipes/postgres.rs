@@ -1,5 +1,7 @@
 //! The backups of PostgreSQL, in each layout of the official images.
 
+use std::path::Path;
+
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, jaco_binary, with_cluster, with_cluster_of};
 use jaco_lab::Release;
@@ -13,7 +15,7 @@ use crate::shop::{Shop, add_target};
 fn postgresql_is_restored_by_each_recipe_in_each_layout() -> Result<()> {
     with_cluster("recipe-postgres", 1, 1, |c| {
         let recipes = Passage::on_backups("PostgreSQL")?;
-        for (shop, directory) in open_each_layout(c)? {
+        for (shop, directory) in open_each_layout(c, &jaco_binary()?)? {
             shop.apply_recipe(c, recipes.block("yaml\n# live.yaml")?)?;
             shop.restores_a_new_backup(c, "1").context("a live point")?;
             backup_has_database_in(c, &shop, directory)?;
@@ -93,32 +95,34 @@ fn backup_is_refused(c: &Cluster, text: &str) -> Result<()> {
 
 #[test]
 fn a_base_backup_of_release_0_7_is_restored_in_each_layout() -> Result<()> {
-    restore_base_backups_of(Release::FOURTH)
-}
-
-#[test]
-fn a_base_backup_of_release_0_8_is_restored_in_each_layout() -> Result<()> {
-    restore_base_backups_of(Release::FIFTH)
+    restore_base_backups_of(Release::V0_7)
 }
 
 #[test]
 fn a_base_backup_of_release_0_9_is_restored_in_each_layout() -> Result<()> {
-    restore_base_backups_of(Release::SIXTH)
+    restore_base_backups_of(Release::LAST)
 }
 
 fn restore_base_backups_of(release: Release) -> Result<()> {
-    with_cluster_of(&release.binary()?, &format!("recipe-{}", release.level), 1, 1, |c| {
+    let old = release.binary()?;
+    let new = jaco_binary()?;
+    with_cluster_of(&old, &format!("recipe-{}", release.level), 1, 1, |c| {
         let mut backups = Vec::new();
-        for (shop, directory) in open_each_layout(c)? {
+        for (shop, directory) in open_each_layout(c, &old)? {
             shop.apply_recipe(c, &base_backup_recipe(shop.server))?;
             let id = shop.back_up(c)?;
             // Release 0.7 has stored each database at the top of its volume.
-            backup_has_database_in(c, &shop, if release.level < 8 { "" } else { directory })?;
+            backup_has_database_in(
+                c,
+                &shop,
+                if release == Release::V0_7 { "" } else { directory },
+            )?;
             backups.push((shop, id));
         }
-        c.node_mut(0).daemon().restart_as(&jaco_binary()?)?;
+        c.node_mut(0).daemon().restart_as(&new)?;
         c.healthy(&[0])?;
         for (shop, id) in backups {
+            shop.operator.set_client(&new)?;
             shop.restores(c, &format!("--at {id}"), "1")?;
             shop.restores(c, &format!("--at {id} --overwrite"), "1")?;
         }
@@ -127,7 +131,7 @@ fn restore_base_backups_of(release: Release) -> Result<()> {
 }
 
 /// Returns running databases, each with its `PGDATA` relative to its volume.
-fn open_each_layout(c: &mut Cluster) -> Result<[(Shop, &'static str); 3]> {
+fn open_each_layout(c: &mut Cluster, client: &Path) -> Result<[(Shop, &'static str); 3]> {
     add_target(c)?;
     Server::Postgres.import(c)?;
     Server::Postgres18.import(c)?;
@@ -139,6 +143,7 @@ fn open_each_layout(c: &mut Cluster) -> Result<[(Shop, &'static str); 3]> {
         (Shop::new("top", Server::Postgres)?, ""),
     ];
     for (shop, _) in &layouts {
+        shop.operator.set_client(client)?;
         shop.open(c)?;
     }
     Ok(layouts)

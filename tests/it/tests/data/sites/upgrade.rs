@@ -1,4 +1,5 @@
-//! A WordPress of a release has its data on two nodes, and takes the project's line after an upgrade.
+//! A WordPress of the last release has its data on two nodes, and takes the project's line after an
+//! upgrade.
 
 use std::path::Path;
 
@@ -14,23 +15,9 @@ use serde_json::Value;
 use crate::backups::{Backup, add_target};
 
 #[test]
-fn a_site_of_release_0_7_takes_the_line_and_keeps_its_backups() -> Result<()> {
-    upgrade_a_site_of(Release::FOURTH)
-}
-
-#[test]
-fn a_site_of_release_0_8_takes_the_line_and_keeps_its_backups() -> Result<()> {
-    upgrade_a_site_of(Release::FIFTH)
-}
-
-#[test]
 fn a_site_of_release_0_9_takes_the_line_and_keeps_its_backups() -> Result<()> {
-    upgrade_a_site_of(Release::SIXTH)
-}
-
-fn upgrade_a_site_of(release: Release) -> Result<()> {
     let new = jaco_binary()?;
-    with_three_nodes(&release.binary()?, "site-upgrade", |c| {
+    with_three_nodes(&Release::LAST.binary()?, "site-upgrade", |c| {
         let keys = add_target(c)?;
         let mut site = Website::prepare(c, Application::WordPress, Keys::Services)?;
         site.project.apply_apart(c)?;
@@ -43,7 +30,7 @@ fn upgrade_a_site_of(release: Release) -> Result<()> {
 
         let writer = site.user.write()?;
         let before = containers(c, &site)?;
-        upgrade(c, release, &new)?;
+        upgrade(c, &new)?;
         ensure!(containers(c, &site)? == before, "the upgrade has replaced a container");
         take_the_line(c, &mut site, &keys)?;
         let of_project = Backup::take(c, &site)?;
@@ -60,7 +47,7 @@ fn upgrade_a_site_of(release: Release) -> Result<()> {
     })
 }
 
-fn upgrade(c: &mut Cluster, release: Release, binary: &Path) -> Result<()> {
+fn upgrade(c: &mut Cluster, binary: &Path) -> Result<()> {
     for node in NODES {
         c.node_mut(node).daemon().restart_as(binary)?;
         c.healthy(&NODES)?;
@@ -68,7 +55,7 @@ fn upgrade(c: &mut Cluster, release: Release, binary: &Path) -> Result<()> {
     // The level rises only when every member has reported the new version.
     until_true("a higher level", TIMEOUT, || {
         let raised = c.node(0).api().post("/v1/cluster/features", &Value::Null);
-        let is_higher = c.node(0).view()?["features"]["level"] != release.level;
+        let is_higher = c.node(0).view()?["features"]["level"] != Release::LAST.level;
         Ok(raised.is_ok() && is_higher)
     })?;
     c.healthy(&NODES).map(drop)

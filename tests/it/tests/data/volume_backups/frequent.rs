@@ -41,7 +41,7 @@ const ORDERS: &str = "SELECT string_agg(n::text, ' ' ORDER BY n) FROM orders";
 fn one_host_goes_back_to_a_minute_and_is_replaced_from_its_frequent_backups() -> Result<()> {
     with_cluster("frequent", 2, 1, |c| {
         let server = SftpServer::start(c.lab().address())?;
-        let manual = open_shop(c, &server, PROJECT)?;
+        let manual = open_shop(c, &server)?;
         sql(c, "shop", "CREATE TABLE orders AS SELECT 1 AS n")?;
         // It takes the repository from the first frequent backup, which may still run.
         output(c, &manual, "jaco volume backup shop/")?;
@@ -67,12 +67,12 @@ fn one_host_goes_back_to_a_minute_and_is_replaced_from_its_frequent_backups() ->
 }
 
 /// Adds the target and applies the project, on the first host.
-fn open_shop(c: &mut Cluster, server: &SftpServer, project: &str) -> Result<Runbook> {
+fn open_shop(c: &mut Cluster, server: &SftpServer) -> Result<Runbook> {
     c.lab().import_postgres()?;
     let manual = Runbook::with_target(&server.url())?;
     fs::copy(server.identity(), manual.dir().join("backup.key"))?;
     fs::write(manual.dir().join("password.txt"), "secret")?;
-    fs::write(manual.dir().join("compose.yaml"), project)?;
+    fs::write(manual.dir().join("compose.yaml"), PROJECT)?;
     let added = manual.run(c, "reference/backups.md#Add a target", &[FIRST])?;
     let password = added.lines().find_map(|line| line.strip_prefix("Password: "));
     fs::write(manual.dir().join("offsite.password"), password.context("no password")?)?;
@@ -161,29 +161,15 @@ fn a_new_host_takes_over(c: &mut Cluster, manual: &Runbook) -> Result<()> {
 }
 
 #[test]
-fn release_0_8_takes_over_frequent_backups_and_keeps_the_dumps() -> Result<()> {
-    with_cluster("frequent-older", 2, 1, |c| {
-        c.node_mut(SECOND).daemon().restart_as(&Release::FIFTH.binary()?)?;
+fn release_0_9_takes_over_the_frequent_backups_of_this_version() -> Result<()> {
+    with_cluster("frequent-last", 2, 1, |c| {
+        c.node_mut(SECOND).daemon().restart_as(&Release::LAST.binary()?)?;
         let server = SftpServer::start(c.lab().address())?;
-        let project = PROJECT.replace("every: 1m", "every: 1m, keep: {last: 2}");
-        let manual = open_shop(c, &server, &project)?;
+        let manual = open_shop(c, &server)?;
         sql(c, "shop", "CREATE TABLE orders AS SELECT 1 AS n")?;
         output(c, &manual, "jaco volume backup shop/")?;
-        for n in [2, 3] {
-            sql(c, "shop", &format!("INSERT INTO orders VALUES ({n})"))?;
-            await_backup(c.node(FIRST))?;
-        }
-        c.lose(FIRST)?;
-
-        fs::write(manual.dir().join("compose.yaml"), project.replace(" every: 1m,", ""))?;
-        manual.run(c, "reference/failures.md#Total loss with data#3", &[SECOND])?;
-        ensure!(sql(c, "shop", ORDERS)?.trim() == "1 2 3");
-        // A requested backup stays for a week anyway. The reason shows that no frequent one counts.
-        let listed = c.node(SECOND).ok(&["volume", "backups", "shop/"])?.to_string();
-        ensure!(listed.matches("foreign").count() >= 2, "{listed}");
-        manual.shell(c, SECOND, "jaco volume backup shop/")?.exits(0)?;
-        let listed = c.node(SECOND).ok(&["volume", "backups", "shop/"])?.to_string();
-        ensure!(listed.matches("db/shop.sql").count() == 2, "{listed}");
-        Ok(())
+        sql(c, "shop", "INSERT INTO orders VALUES (2)")?;
+        await_backup(c.node(FIRST))?;
+        a_new_host_takes_over(c, &manual)
     })
 }

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use jaco_it::Cluster;
-use jaco_lab::{Release, Server};
+use jaco_lab::Server;
 use serde_json::json;
 
-use super::{ALL, run};
+use super::run;
 
 const PORT: u16 = 8099;
 
@@ -23,20 +23,19 @@ http.server.HTTPServer((sys.argv[1], int(sys.argv[2])), Hook).serve_forever()";
 
 pub(crate) struct FileChannel {
     file: String,
-    release: Release,
     _receiver: Server,
 }
 
 impl FileChannel {
     /// Call it before the cluster is formed, because it restarts the daemons.
-    pub(crate) fn configure(c: &mut Cluster, release: Release) -> Result<FileChannel> {
+    pub(crate) fn configure(c: &mut Cluster) -> Result<FileChannel> {
         let host = c.node(0).host().clone();
         let mut python = host.command("/usr/bin/python3");
         python.args(["-c", RECEIVER, &host.address().to_string(), &PORT.to_string()]);
         let url = format!("http://{}:{PORT}/alerts", host.address());
         c.configure(|_| json!({ "notify": { "ops": { "type": "webhook", "url": url } } }))?;
         let file = host.data_dir().join("jacod.yaml").display().to_string();
-        Ok(FileChannel { file, release, _receiver: Server::spawn(&host, &mut python, PORT)? })
+        Ok(FileChannel { file, _receiver: Server::spawn(&host, &mut python, PORT)? })
     }
 
     /// Each node sends through the channel, and finds it equal on the others.
@@ -48,22 +47,7 @@ impl FileChannel {
         Ok(())
     }
 
-    pub(crate) fn cannot_move_yet(&self, c: &Cluster, new: &Path) -> Result<()> {
-        for node in ALL {
-            let moved = run(c, node, new, &["cluster", "set", "-f", &self.file]);
-            let error = moved.err().context("a secret setting below its level")?;
-            ensure!(format!("{error:#}").contains("version_skew"), "{error:#}");
-        }
-        Ok(())
-    }
-
     pub(crate) fn moves_to_the_cluster(&self, c: &Cluster, old: &Path, new: &Path) -> Result<()> {
-        // An older command line does not know that a channel is a secret.
-        if self.release.level < 7 {
-            let plain = run(c, 0, old, &["cluster", "set", "notify.ops={type: slack}"]);
-            let error = plain.err().context("a channel as a plain setting")?;
-            ensure!(format!("{error:#}").contains("plain setting"), "{error:#}");
-        }
         run(c, 0, new, &["cluster", "set", "-f", &self.file])?;
         let shown = run(c, 0, old, &["cluster", "get"])?;
         ensure!(shown["settings"]["notify.ops"]["source"] == "cluster", "{shown}");

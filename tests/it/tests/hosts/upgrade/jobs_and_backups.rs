@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Container, Stack, keeper_on, list, probe, resident};
-use jaco_lab::{Release, until_true};
+use jaco_it::{Cluster, Container, Stack, list, probe, resident};
+use jaco_lab::until_true;
 use serde_json::{Value, json};
 
 use super::{TIMEOUT, run};
@@ -15,19 +15,17 @@ const GROUP: &str = "ledger/db";
 /// The node of the volumes.
 const HOME: usize = 0;
 
-/// The deployment `ledger`, as a release has applied it.
+/// The deployment `ledger`, as the last release has applied it.
 pub(crate) struct Ledger {
     stack: Stack,
     /// A deployment whose only purpose is to be deleted with its volume.
     scratch: Stack,
     token: String,
-    /// The release creates volumes without the option that protects them from prunes.
-    needs_keeper: bool,
     containers: Vec<(usize, Container, Value)>,
 }
 
 impl Ledger {
-    pub(crate) fn begin(c: &Cluster, release: Release) -> Result<Ledger> {
+    pub(crate) fn begin(c: &Cluster) -> Result<Ledger> {
         let (home, store) = (c.node(HOME), c.node(1));
         home.add_target_in("offsite", store, &store.host().data_dir().join("target"))?;
 
@@ -53,19 +51,12 @@ impl Ledger {
 
         fs::write(data_of(c, "jaco_ledger_data")?.join("rows"), "first")?;
         home.ok(&["volume", "backup", GROUP])?;
-        let needs_keeper = release.level < 7;
-        Ok(Ledger { stack, scratch, token, needs_keeper, containers: c.start_times("ledger")? })
+        Ok(Ledger { stack, scratch, token, containers: c.start_times("ledger")? })
     }
 
     /// Lets this version do what might leave something that the release cannot handle.
     pub(crate) fn use_before_the_raise(&self, c: &Cluster, new: &Path) -> Result<()> {
         fs::write(data_of(c, "jaco_ledger_data")?.join("rows"), "second")?;
-        if self.needs_keeper {
-            until_true("a keeper for the volumes of the release", TIMEOUT, || {
-                let volumes = keeper_on(c.node(HOME).host())?.unwrap_or_default();
-                Ok(volumes.contains("jaco_scratch_data"))
-            })?;
-        }
         run(c, 2, new, &["volume", "backup", GROUP])?;
         self.is_untouched(c)
     }
@@ -73,7 +64,6 @@ impl Ledger {
     pub(crate) fn use_after_the_way_back(&self, c: &Cluster, old: &Path) -> Result<()> {
         fs::write(data_of(c, "jaco_ledger_data")?.join("rows"), "third")?;
         run(c, 2, old, &["volume", "backup", GROUP])?;
-        ensure!(keeper_on(c.node(HOME).host())?.is_none(), "the release has left the keeper");
         run(c, 2, old, &["--yes", "delete", self.scratch.name(), "--volumes"])?;
         until_true("the removal of the volume", TIMEOUT, || {
             Ok(data_of(c, "jaco_scratch_data").is_err())
@@ -95,7 +85,6 @@ impl Ledger {
             let rows = data_of(c, &format!("jaco_ledger_data.c{copy}"))?.join("rows");
             ensure!(fs::read_to_string(rows)? == expected, "the {expected} backup has other rows");
         }
-        // A keeper may have the original, which the release has created.
         run(c, 2, new, &["--yes", "delete", self.stack.name(), "--volumes"])?;
         until_true("the removal of the original", TIMEOUT, || {
             Ok(data_of(c, "jaco_ledger_data").is_err())

@@ -1,4 +1,6 @@
 //! The files that users of a release keep outside their cluster bring it back with this version.
+//!
+//! The names of these tests avoid a word such as `release_0_9`, because they run no earlier binary.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Run, Runbook, jaco_binary, list, only, with_classic_store, with_cluster};
 use jaco_lab::applications::StockPostgres;
-use jaco_lab::{ImageFiles, Release, until};
+use jaco_lab::{ImageFiles, until};
 
 use super::TIMEOUT;
 use super::jobs_and_backups::data_of;
@@ -18,59 +20,58 @@ const FROM_FILE: &str = "--input cluster.backup --key-file recovery.key";
 const FROM_TARGET: &str = "--from dir://node-1/srv/vault --key-file recovery.key";
 
 #[test]
-fn the_kept_files_of_the_third_release_restore_its_cluster_and_data() -> Result<()> {
+fn the_kept_files_of_the_0_6_release_restore_its_cluster_and_data() -> Result<()> {
     with_cluster("kept-6", 1, 0, |c| {
-        let manual = unpack(c, Release::THIRD)?;
+        let manual = unpack(c, "c8c58d2f")?;
         restore(c, &manual, "10.213.6.1")
     })
 }
 
 #[test]
-fn the_kept_files_of_the_fourth_release_restore_its_cluster_and_data() -> Result<()> {
+fn the_kept_files_of_the_0_7_release_restore_its_cluster_and_data() -> Result<()> {
     with_cluster("kept-7", 1, 0, |c| {
-        let manual = unpack(c, Release::FOURTH)?;
+        let manual = unpack(c, "955787ee")?;
         restore(c, &manual, "10.213.1.1")?;
         the_repository_and_its_key_give_the_restored_secret(c, &manual)
     })
 }
 
 #[test]
-fn the_kept_files_of_the_fifth_release_restore_its_cluster_and_data() -> Result<()> {
+fn the_kept_files_of_the_0_8_release_restore_its_cluster_and_data() -> Result<()> {
     // In the containerd store, `docker load` gives these images other ids than the pinned ones.
     with_classic_store(&jaco_binary()?, "kept-8", 1, 0, |c| {
-        let manual = unpack(c, Release::FIFTH)?;
+        let manual = unpack(c, "421d05ab")?;
         load_images(c, &manual)?;
         restore(c, &manual, "10.213.1.1")?;
         the_repository_and_its_key_give_the_restored_secret(c, &manual)?;
-        c.node(0).ok(&["--yes", "volume", "restore", "site/@project"])?;
-        has_the_row(c, "jaco_site_db.c1")?;
-        has_the_row(c, "jaco_site_uploads.c1")?;
+        the_project_is_restored(c)?;
         postgresql_starts_from_its_backup(c, &manual)
-            .context("the restore of PostgreSQL 15, which needs that version from apt (Debian 12)")
     })
 }
 
 #[test]
-fn the_kept_files_of_the_sixth_release_restore_its_cluster_and_data() -> Result<()> {
+fn the_kept_files_of_the_0_9_release_restore_its_cluster_and_data() -> Result<()> {
     with_classic_store(&jaco_binary()?, "kept-9", 1, 0, |c| {
-        let manual = unpack(c, Release::SIXTH)?;
+        let manual = unpack(c, "033da446")?;
         load_images(c, &manual)?;
         restore(c, &manual, "10.213.3.1")?;
         the_repository_and_its_key_give_the_restored_secret(c, &manual)?;
+        the_project_is_restored(c)?;
+        postgresql_starts_from_its_backup(c, &manual)?;
         postgresql_returns_to_a_second(c, &manual)
     })
 }
 
 /// Returns a shell whose directory has the kept files, and puts the target in its place.
-fn unpack(c: &mut Cluster, release: Release) -> Result<Runbook> {
+fn unpack(c: &mut Cluster, commit: &str) -> Result<Runbook> {
     let manual = Runbook::new()?;
-    let kept = format!("{RELEASES}/{}/kept", release.commit);
+    let kept = format!("{RELEASES}/{commit}/kept");
     let unpack = format!("cp {kept}/* . && chmod 600 *.* && tar -xJf vault.tar.xz -C /srv");
     manual.shell(c, 0, &unpack)?.exits(0)?;
     Ok(manual)
 }
 
-/// From the fifth release on, `cluster.backup` has no images. The earlier backup in the target has them.
+/// From release 0.8.0 on, `cluster.backup` has no images. The earlier backup in the target has them.
 fn load_images(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     manual.shell(c, 0, &format!("jaco restore --extract earlier {FROM_TARGET}"))?.exits(0)?;
     manual.shell(c, 0, "ls earlier/_images/* | xargs -n 1 docker load --input")?.exits(0).map(drop)
@@ -96,6 +97,12 @@ fn restore(c: &mut Cluster, manual: &Runbook, old_server: &str) -> Result<()> {
     c.node(0).ok(&["volume", "backup", "shop/db"]).map(drop)
 }
 
+fn the_project_is_restored(c: &Cluster) -> Result<()> {
+    c.node(0).ok(&["--yes", "volume", "restore", "site/@project"])?;
+    has_the_row(c, "jaco_site_db.c1")?;
+    has_the_row(c, "jaco_site_uploads.c1")
+}
+
 fn has_the_row(c: &Cluster, volume: &str) -> Result<()> {
     let rows = fs::read_to_string(data_of(c, volume)?.join("rows"))?;
     ensure!(rows.trim() == "canary-row-7730", "{volume} has {rows}");
@@ -108,8 +115,9 @@ fn postgresql_starts_from_its_backup(c: &mut Cluster, manual: &Runbook) -> Resul
     files.add(Path::new("usr/share/zoneinfo/UTC"), Path::new("/usr/share/zoneinfo/UTC"))?;
     c.lab().load_everywhere(&files.into_postgres_image(&[], "postgres:15")?)?;
     pin_the_images_of_the_lab(c, manual, "bank")?;
-    c.node(0).ok(&["--yes", "volume", "restore", "bank/db"])?;
-    the_table_has(c, "bank", &["canary-bank-6104"])
+    let needs = "the restore of PostgreSQL 15, which needs that version from apt (Debian 12)";
+    c.node(0).ok(&["--yes", "volume", "restore", "bank/db"]).context(needs)?;
+    the_table_has(c, "bank", &["canary-bank-6104"]).context(needs)
 }
 
 /// The table was emptied two seconds after the kept time, so no whole backup has both rows.
@@ -127,7 +135,8 @@ fn postgresql_returns_to_a_second(c: &mut Cluster, manual: &Runbook) -> Result<(
 
 /// The image of PostgreSQL that a deployment has pinned was not kept.
 fn pin_the_images_of_the_lab(c: &mut Cluster, manual: &Runbook, deployment: &str) -> Result<()> {
-    manual.shell(c, 0, &format!("jaco restore --extract latest {FROM_FILE}"))?.exits(0)?;
+    let extract = format!("test -d latest || jaco restore --extract latest {FROM_FILE}");
+    manual.shell(c, 0, &extract)?.exits(0)?;
     let apply = format!("jaco apply --detach --pull always latest/{deployment}");
     manual.shell(c, 0, &apply)?.exits(0).map(drop)
 }

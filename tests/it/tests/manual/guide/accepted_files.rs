@@ -19,7 +19,7 @@ const ACCEPTED_MIN: usize = 30;
 
 #[test]
 fn no_compose_file_that_release_0_9_takes_is_refused() -> Result<()> {
-    let old = Release::SIXTH.binary()?;
+    let old = Release::LAST.binary()?;
     let new = jaco_binary()?;
     let scratch = tempfile::tempdir()?;
     let mut n_accepted = 0;

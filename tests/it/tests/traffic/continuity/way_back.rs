@@ -1,5 +1,5 @@
-//! Three nodes of a release are upgraded and taken back, with a standby, the entry and a follow.
-//! A fourth host keeps its connections to the entry address open throughout.
+//! Three nodes of the last release are upgraded and taken back, with a standby, the entry and a
+//! follow. A fourth host keeps its connections to the entry address open throughout.
 
 use std::fs;
 use std::path::Path;
@@ -23,22 +23,8 @@ const STANDBY: usize = 1;
 const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 
 #[test]
-fn release_0_7_is_upgraded_and_taken_back_without_a_cut_connection() -> Result<()> {
-    upgrade_and_take_back(Release::FOURTH)
-}
-
-#[test]
-fn release_0_8_is_upgraded_and_taken_back_without_a_cut_connection() -> Result<()> {
-    upgrade_and_take_back(Release::FIFTH)
-}
-
-#[test]
 fn release_0_9_is_upgraded_and_taken_back_without_a_cut_connection() -> Result<()> {
-    upgrade_and_take_back(Release::SIXTH)
-}
-
-fn upgrade_and_take_back(release: Release) -> Result<()> {
-    let old = release.binary()?;
+    let old = Release::LAST.binary()?;
     with_cluster_of(&old, "way-back", 3, 0, |c| {
         let git = c.start_git_server()?;
         c.form("way-back", ALL.len())?;
@@ -51,7 +37,7 @@ fn upgrade_and_take_back(release: Release) -> Result<()> {
         let holders = entry::holders(c.lab(), address)?;
         let containers = start_times(c)?;
 
-        for (binary, version) in [(jaco_binary()?, VERSION), (old.clone(), release.version)] {
+        for (binary, version) in [(jaco_binary()?, VERSION), (old.clone(), Release::LAST.version)] {
             for node in ALL {
                 let event = format!("{version} on {}", c.node(node).name());
                 install(c, node, &binary, version).context(event.clone())?;

@@ -19,17 +19,19 @@ async fn a_part_is_plain_zstd() {
 }
 
 #[tokio::test]
-async fn a_log_that_the_fifth_release_has_kept_is_read() {
-    // Loading removes what it does not understand, so it gets a copy.
-    let node = Node::new();
-    let mut copy = std::process::Command::new("cp");
-    copy.args(["-r", "../../../tests/releases/421d05ab/node-1/files/kept-logs"]);
-    assert!(copy.arg(node.root.path().join("kept")).status().unwrap().success());
+async fn the_logs_that_releases_have_kept_are_read() {
+    for (home, n_lines) in [("421d05ab/node-1", 17), ("033da446/node-3", 20)] {
+        // Loading removes what it does not understand, so it gets a copy.
+        let node = Node::new();
+        let mut copy = std::process::Command::new("cp");
+        copy.args(["-r", &format!("../../../tests/releases/{home}/files/kept-logs")]);
+        assert!(copy.arg(node.root.path().join("kept")).status().unwrap().success());
 
-    let (lines, causes) = node.read_all().await;
-    assert_eq!((lines.len(), causes), (17, vec![]));
-    assert!(lines.iter().any(|line| line.contains("canary_log_8812")), "{lines:#?}");
-    assert_eq!(node.first_log().await.instance.to_string(), "bank-db-0.g1");
+        let (lines, causes) = node.read_all().await;
+        assert_eq!((lines.len(), causes), (n_lines, vec![]));
+        assert!(lines.iter().any(|line| line.contains("canary_log_8812")), "{lines:#?}");
+        assert_eq!(node.first_log().await.instance.to_string(), "bank-db-0.g1");
+    }
 }
 
 #[tokio::test]
