@@ -250,12 +250,15 @@ resolv_conf_is_as_under_docker() {
     docker exec --user 0 "$(container reader)" /busybox sh -c 'echo >>/etc/resolv.conf'
 }
 
+doctor_finds_nothing() { ! prints 'WARN\|FAIL' jaco doctor; }
+
 names_and_ports_work_behind_ufw() {
     prints '-P INPUT DROP' iptables -S INPUT
     retry from_outside
     retry prints 'Address: 10\.' inside web nslookup -type=a web.
     test "$(iptables -S | grep -cE '^-A (INPUT|DOCKER-USER) .*jaco')" = 4
-    if prints 'WARN\|FAIL' jaco doctor; then false; fi
+    # A problem is listed until its alert has ended.
+    retry doctor_finds_nothing
 }
 
 stored() { systemctl show --property NFileDescriptorStore --value jaco; }

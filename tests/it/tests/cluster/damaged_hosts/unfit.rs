@@ -148,8 +148,9 @@ fn is_unfit(c: &Cluster, node: usize, condition: &str, remedy: &str) -> Result<(
         let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");
         ensure!(words.contains(remedy), "{command:?} lacks the remedy: {shown}");
     }
-    let problems = &observer.api().get("/v1/overview")?["problems"];
-    ensure!(problems[0]["kind"] == "node_unfit" && problems[0]["subject"] == name, "{problems:#}");
+    // The problems of an earlier step are listed until their alerts have ended.
+    let problems = observer.problems("node_unfit")?;
+    ensure!(problems.iter().any(|problem| problem["subject"] == name), "{problems:#?}");
     Ok(())
 }
 

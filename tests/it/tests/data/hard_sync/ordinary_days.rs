@@ -77,10 +77,12 @@ fn has_writes(c: &Cluster, bank: &Bank, writes: &[jaco_lab::ledger::Commit]) -> 
     has_uploads(home, bank, &uploads)
 }
 
-/// Returns the open problems, and the copies that are neither a primary nor a standby.
+/// Returns the problems that still have a cause, and the copies that are neither primary nor standby.
 fn leftovers(c: &Cluster) -> Result<Vec<String>> {
     let node = c.node(THIRD);
-    let problems = node.ok(&["status"])?["problems"].as_array().cloned().unwrap_or_default();
+    let mut problems = node.ok(&["status"])?["problems"].as_array().cloned().unwrap_or_default();
+    // Each return of a problem doubles the time for which its alert goes on, up to many minutes.
+    problems.retain(|problem| !problem["hint"].to_string().contains("the alert ends by itself"));
     let mut copies = list(&node.ok(&["volume", "ls"])?)?.to_vec();
     copies.retain(|copy| copy["role"] != "primary" && copy["role"] != "standby");
     Ok(problems.iter().chain(&copies).map(ToString::to_string).collect())
