@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::{
-    DevBuild, Engine, EngineRelease, GitServer, Host, Lab, LabOptions, probe_binary, until,
+    DevBuild, Engine, EngineRelease, GitServer, Host, Lab, LabOptions, Release, probe_binary,
+    until, until_true,
 };
 use serde_json::Value;
 
@@ -178,6 +179,17 @@ impl Cluster {
     pub fn init_and_join(&self, name: &str, members: usize) -> Result<()> {
         self.node(0).init(name)?;
         (1..members).try_for_each(|node| self.join(node, 0))
+    }
+
+    /// Raises the feature level above that of the last release, once every member has reported this
+    /// version. Waits until the cluster is healthy.
+    pub fn raise_level(&self) -> Result<()> {
+        until_true("a higher level", CONVERGE_TIMEOUT, || {
+            let raised = self.node(0).api().post("/v1/cluster/features", &Value::Null);
+            let level = self.node(0).view()?["features"]["level"].as_u64();
+            Ok(raised.is_ok() && level > Some(Release::LAST.level.into()))
+        })?;
+        self.healthy(&Vec::from_iter(0..self.nodes.len())).map(drop)
     }
 
     /// Stops all daemons and removes the lab.

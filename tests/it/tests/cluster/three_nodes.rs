@@ -21,13 +21,14 @@ fn follower(c: &Cluster) -> Result<usize> {
 }
 
 #[test]
-fn every_node_serves_reads_and_writes() -> Result<()> {
+fn every_node_serves_reads_and_writes_and_a_lost_leader_is_replaced() -> Result<()> {
     with_cluster("cluster", 3, 3, |c| {
         all_nodes_report_the_same_members(c)?;
         let stack = Stack::new("shop", shop("blue", 3))?;
         an_apply_through_a_follower_runs_everywhere(c, &stack)?;
         logs_of_all_nodes_are_one_stream(c)?;
-        what_was_written_through_a_follower_is_seen_there(c)
+        what_was_written_through_a_follower_is_seen_there(c)?;
+        a_leader_that_is_lost_is_replaced_and_comes_back(c).context("a lost leader")
     })
 }
 
@@ -130,44 +131,40 @@ fn replicas_of_a_lost_node_are_reported_lost(c: &mut Cluster) -> Result<()> {
     c.node_mut(2).daemon().start_again()
 }
 
-#[test]
-fn a_leader_that_is_lost_is_replaced_and_comes_back() -> Result<()> {
-    with_cluster("leader", 3, 3, |c| {
-        c.node(0).deploy("shop", shop("blue", 3))?;
-        let before = started(c)?;
-        for is_planned in [false, true, false] {
-            let leader = c.healthy(&ALL)?;
-            let rest: Vec<usize> = ALL.into_iter().filter(|node| *node != leader).collect();
-            if is_planned {
-                c.node_mut(leader).daemon().stop()?;
-                // A graceful stop transfers leadership before exiting.
-                let view = c.node(rest[0]).view()?;
-                let lost = c.node(leader).name();
-                ensure!(view["leader"].is_string() && view["leader"] != lost, "{view:#}");
-            } else {
-                c.node_mut(leader).daemon().kill()?;
-            }
-            // The CLI retries until the election is over.
-            let note = format!("without-{leader}-{is_planned}");
-            let stack = Stack::new(&note, shop("red", 0))?;
-            c.node(rest[0]).ok(&["apply", &stack.path(), "--detach"])?;
-            let next = c.leader(&rest)?;
-            ensure!(next != leader);
-            ensure!(started(c)? == before, "containers were touched");
-            c.node_mut(leader).daemon().start_again()?;
-            c.node(leader).wait_until_ready()?;
-            let seen = c.node(leader).ok(&["status", &note, "--consistent"])?;
-            ensure!(seen["deployments"][0]["name"] == note.as_str(), "{seen:#}");
+fn a_leader_that_is_lost_is_replaced_and_comes_back(c: &mut Cluster) -> Result<()> {
+    let before = started(c)?;
+    for is_planned in [false, true, false] {
+        let leader = c.healthy(&ALL)?;
+        let rest: Vec<usize> = ALL.into_iter().filter(|node| *node != leader).collect();
+        if is_planned {
+            c.node_mut(leader).daemon().stop()?;
+            // A graceful stop transfers leadership before exiting.
+            let view = c.node(rest[0]).view()?;
+            let lost = c.node(leader).name();
+            ensure!(view["leader"].is_string() && view["leader"] != lost, "{view:#}");
+        } else {
+            c.node_mut(leader).daemon().kill()?;
         }
-        replicas_of_a_lost_node_are_reported_lost(c)?;
-        c.healthy(&ALL)?;
-        c.node(0).ok(&["wait", "shop", "--timeout", "30s"])?;
+        // The CLI retries until the election is over.
+        let note = format!("without-{leader}-{is_planned}");
+        let stack = Stack::new(&note, shop("red", 0))?;
+        c.node(rest[0]).ok(&["apply", &stack.path(), "--detach"])?;
+        let next = c.leader(&rest)?;
+        ensure!(next != leader);
         ensure!(started(c)? == before, "containers were touched");
-        // An idle cluster writes no log entries.
-        until_true("an index that stays", TIMEOUT, || {
-            let index = c.node(0).raft_index()?;
-            pause(Duration::from_secs(3));
-            Ok(c.node(0).raft_index()? == index)
-        })
+        c.node_mut(leader).daemon().start_again()?;
+        c.node(leader).wait_until_ready()?;
+        let seen = c.node(leader).ok(&["status", &note, "--consistent"])?;
+        ensure!(seen["deployments"][0]["name"] == note.as_str(), "{seen:#}");
+    }
+    replicas_of_a_lost_node_are_reported_lost(c)?;
+    c.healthy(&ALL)?;
+    c.node(0).ok(&["wait", "shop", "--timeout", "30s"])?;
+    ensure!(started(c)? == before, "containers were touched");
+    // An idle cluster writes no log entries.
+    until_true("an index that stays", TIMEOUT, || {
+        let index = c.node(0).raft_index()?;
+        pause(Duration::from_secs(3));
+        Ok(c.node(0).raft_index()? == index)
     })
 }

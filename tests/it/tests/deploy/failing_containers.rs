@@ -41,6 +41,7 @@ fn ids(c: &Node) -> Result<Vec<String>> {
 fn a_revision_that_does_not_work_is_rolled_back() -> Result<()> {
     with_node("rollback", |c| {
         let stack = c.deploy("shop", web("blue", json!({})))?;
+        an_image_that_is_not_there_is_named(c, &stack).context("a missing image")?;
         let before = ids(c)?;
         let sick = json!({
             "test": ["CMD", "/probe", "check", "http://127.0.0.1:8080/status/500"],
@@ -76,23 +77,19 @@ fn a_revision_that_does_not_work_is_rolled_back() -> Result<()> {
     })
 }
 
-#[test]
-fn an_image_that_is_not_there_is_named() -> Result<()> {
-    with_node("image", |c| {
-        let stack = c.deploy("shop", web("blue", json!({})))?;
-        let (before, index) = (ids(c)?, c.raft_index()?);
-        for policy in ["never", "always", "missing"] {
-            let image = json!({ "image": "jaco-nowhere:1", "pull_policy": policy });
-            stack.write(web("green", image))?;
-            let error = c.fails(1, &["apply", &stack.path()])?;
-            ensure!(error["code"] == "image_pull_failed", "{policy}: {error}");
-            let image = error["details"]["image"].as_str().unwrap_or_default();
-            ensure!(image.contains("jaco-nowhere:1"), "{policy}: {error}");
-            ensure!(error["details"]["reason"].is_string(), "{policy}: {error}");
-        }
-        ensure!(ids(c)? == before && c.raft_index()? == index, "a refused apply left something");
-        Ok(())
-    })
+fn an_image_that_is_not_there_is_named(c: &Node, stack: &Stack) -> Result<()> {
+    let (before, index) = (ids(c)?, c.raft_index()?);
+    for policy in ["never", "always", "missing"] {
+        let image = json!({ "image": "jaco-nowhere:1", "pull_policy": policy });
+        stack.write(web("green", image))?;
+        let error = c.fails(1, &["apply", &stack.path()])?;
+        ensure!(error["code"] == "image_pull_failed", "{policy}: {error}");
+        let image = error["details"]["image"].as_str().unwrap_or_default();
+        ensure!(image.contains("jaco-nowhere:1"), "{policy}: {error}");
+        ensure!(error["details"]["reason"].is_string(), "{policy}: {error}");
+    }
+    ensure!(ids(c)? == before && c.raft_index()? == index, "a refused apply left something");
+    Ok(())
 }
 
 #[test]

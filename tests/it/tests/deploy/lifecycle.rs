@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Container, Node, Stack, checked, has_keys, list, only, with_node};
+use jaco_it::{Container, Node, Stack, has_keys, list, only, seldom_checked, with_node};
 use jaco_lab::until_true;
 use serde_json::{Value, json};
 
@@ -14,8 +14,9 @@ fn shop(color: &str, replicas: u32) -> Value {
         "deploy": { "replicas": replicas },
         "depends_on": { "store": { "condition": "service_healthy" } },
     });
+    let store = json!({ "volumes": ["data:/data"] });
     json!({
-        "services": { "web": checked(web), "store": checked(json!({ "volumes": ["data:/data"] })) },
+        "services": { "web": seldom_checked(web), "store": seldom_checked(store) },
         "volumes": { "data": {} },
     })
 }

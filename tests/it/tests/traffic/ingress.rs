@@ -86,7 +86,7 @@ fn every_node_answers_for_a_route() -> Result<()> {
             .iter()
             .try_for_each(|node| wait_for_status(node, "shop.test", "/", 404).map(|_| ()))?;
         c.node(2).apply(&thief)?;
-        Ok(())
+        a_custom_certificate_is_served_on_every_node(c).context("a custom certificate")
     })
 }
 
@@ -173,40 +173,36 @@ fn a_dead_replica_is_left_out(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_custom_certificate_is_served_on_every_node() -> Result<()> {
-    with_cluster("own-cert", 2, 2, |c| {
-        let route = json!([{ "domain": "shop.test", "port": 8080, "tls": "shop-cert" }]);
-        let compose = json!({
-            "services": { "web": routed(json!({}), route) },
-            "secrets": { "shop-cert": { "file": "./shop.pem" } },
-        });
-        let stack = Stack::new("shop", compose)?;
-        self_signed(stack.dir(), "shop.test")?;
-        c.node(0).apply(&stack)?;
-        let trust = stack.dir().join("shop.crt").display().to_string();
-        for node in c.nodes() {
-            let at = ["--resolve", "shop.test:443:127.0.0.1", "--cacert", &trust];
-            let body = until("an answer over TLS", TIMEOUT, || {
-                let (status, body) =
-                    curl(node, &[&at[..], &["https://shop.test/headers"]].concat())?;
-                Ok((status == 200).then_some(body))
-            })?;
-            ensure!(body.to_ascii_lowercase().contains("x-forwarded-proto: https"), "{body}");
-            wait_for_status(node, "shop.test", "/", 308)?;
-            let stranger = ["--resolve", "other.test:443:127.0.0.1", "--insecure"];
-            let (status, _) = curl(node, &[&stranger[..], &["https://other.test/"]].concat())?;
-            ensure!(status == 0, "a name that is not served got {status}");
-        }
-        let shown = c.node(1).jaco(&["get", "deployment", "shop", "-o", "json"])?;
-        ensure!(!shown.stdout.contains("PRIVATE KEY"), "the key is shown");
-        Ok(())
-    })
+fn a_custom_certificate_is_served_on_every_node(c: &Cluster) -> Result<()> {
+    let route = json!([{ "domain": "vault.test", "port": 8080, "tls": "own-cert" }]);
+    let compose = json!({
+        "services": { "web": routed(json!({}), route) },
+        "secrets": { "own-cert": { "file": "./own.pem" } },
+    });
+    let stack = Stack::new("vault", compose)?;
+    self_signed(stack.dir(), "vault.test")?;
+    c.node(0).apply(&stack)?;
+    let trust = stack.dir().join("own.crt").display().to_string();
+    for node in c.nodes() {
+        let at = ["--resolve", "vault.test:443:127.0.0.1", "--cacert", &trust];
+        let body = until("an answer over TLS", TIMEOUT, || {
+            let (status, body) = curl(node, &[&at[..], &["https://vault.test/headers"]].concat())?;
+            Ok((status == 200).then_some(body))
+        })?;
+        ensure!(body.to_ascii_lowercase().contains("x-forwarded-proto: https"), "{body}");
+        wait_for_status(node, "vault.test", "/", 308)?;
+        let stranger = ["--resolve", "other.test:443:127.0.0.1", "--insecure"];
+        let (status, _) = curl(node, &[&stranger[..], &["https://other.test/"]].concat())?;
+        ensure!(status == 0, "a name that is not served got {status}");
+    }
+    let shown = c.node(1).json(&["get", "deployment", "vault"])?;
+    ensure!(!shown.stdout.contains("PRIVATE KEY"), "the key is shown");
+    Ok(())
 }
 
-/// Writes `shop.crt`, and `shop.pem` with the certificate followed by its key.
+/// Writes `own.crt`, and `own.pem` with the certificate followed by its key.
 fn self_signed(dir: &Path, name: &str) -> Result<()> {
-    Ok(std::fs::write(dir.join("shop.pem"), jaco_it::self_signed(dir, "shop", name)?)?)
+    Ok(std::fs::write(dir.join("own.pem"), jaco_it::self_signed(dir, "own", name)?)?)
 }
 
 #[test]

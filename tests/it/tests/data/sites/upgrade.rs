@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::sites::{
-    Keys, NODES, TIMEOUT, Website, await_writes, container_of, jaco, with_three_nodes,
+    Keys, NODES, Website, await_writes, container_of, jaco, with_three_nodes,
 };
 use jaco_it::{Cluster, jaco_binary, now};
+use jaco_lab::Release;
 use jaco_lab::applications::Application;
-use jaco_lab::{Release, until_true};
 use serde_json::Value;
 
 use crate::backups::{Backup, add_target};
@@ -52,13 +52,7 @@ fn upgrade(c: &mut Cluster, binary: &Path) -> Result<()> {
         c.node_mut(node).daemon().restart_as(binary)?;
         c.healthy(&NODES)?;
     }
-    // The level rises only when every member has reported the new version.
-    until_true("a higher level", TIMEOUT, || {
-        let raised = c.node(0).api().post("/v1/cluster/features", &Value::Null);
-        let is_higher = c.node(0).view()?["features"]["level"] != Release::LAST.level;
-        Ok(raised.is_ok() && is_higher)
-    })?;
-    c.healthy(&NODES).map(drop)
+    c.raise_level()
 }
 
 /// Moves the keys to the top of the file, and does what the refusal says.

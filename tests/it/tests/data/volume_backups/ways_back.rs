@@ -37,18 +37,6 @@ fn open_restored_shop(c: &mut Cluster) -> Result<Shop<'_>> {
 }
 
 #[test]
-fn compose_is_told_the_name_of_a_restored_volume() -> Result<()> {
-    with_cluster("numbered", 1, 1, |c| {
-        let mut shop = open_restored_shop(c)?;
-        let listed = shop.run("jaco volume ls")?;
-        ensure!(listed.contains("in Docker: jaco_shop_data.c1"), "{listed}");
-        let said = shop.run("jaco down --yes 2>&1")?;
-        ensure!(said.contains("data: {name: jaco_shop_data.c1, external: true}"), "{said}");
-        Ok(())
-    })
-}
-
-#[test]
 fn a_bad_apply_soon_after_a_restore_is_reported_as_rolled_back() -> Result<()> {
     with_cluster("bad-apply", 1, 1, |c| {
         let shop = open_restored_shop(c)?;
@@ -59,10 +47,14 @@ fn a_bad_apply_soon_after_a_restore_is_reported_as_rolled_back() -> Result<()> {
 }
 
 #[test]
-fn a_restore_is_undone_after_a_rename() -> Result<()> {
+fn a_restored_volume_is_named_for_compose_and_undone_after_a_rename() -> Result<()> {
     with_cluster("renamed", 1, 1, |c| {
         let mut shop = open_restored_shop(c)?;
-        shop.run("jaco down --yes")?;
+        let listed = shop.run("jaco volume ls")?;
+        ensure!(listed.contains("in Docker: jaco_shop_data.c1"), "{listed}");
+        let said = shop.run("jaco down --yes 2>&1")?;
+        ensure!(said.contains("data: {name: jaco_shop_data.c1, external: true}"), "{said}");
+
         let renamed = PROJECT.replace("data: {}", "data: {name: jaco_shop_data}");
         fs::write(shop.manual.dir().join("compose.yaml"), format!("name: store{renamed}"))?;
         shop.run("jaco apply --yes && jaco volume backup store/")?;

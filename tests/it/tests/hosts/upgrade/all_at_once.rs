@@ -10,7 +10,7 @@ use jaco_lab::{Release, until, until_true};
 use serde_json::json;
 
 use super::trial::Trial;
-use super::{TIMEOUT, raise_the_level, try_run};
+use super::{TIMEOUT, try_run};
 
 /// The node that gets this version before the others.
 const EARLY: usize = 2;
@@ -43,7 +43,7 @@ fn upgrade(release: Release) -> Result<()> {
         trial.nothing_changes(c).context("before the raise")?;
         node_identity::check(&ALL.map(|node| c.node(node)))?;
 
-        raise_the_level(c)?;
+        c.raise_level()?;
         has_level(c, Release::LAST.level + 1)?;
         each_node_serves_the_route(c)?;
         trial.nothing_changes(c).context("after the raise")?;

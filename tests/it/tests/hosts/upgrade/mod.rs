@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::cluster::node_identity;
 use jaco_it::{ALL, Cluster, Load, Run, jaco_binary, with_classic_store};
-use jaco_lab::{Release, until, until_true};
+use jaco_lab::{Release, until_true};
 use serde_json::{Value, json};
 
 use self::channel::FileChannel;
@@ -81,7 +81,7 @@ fn release_0_9_is_upgraded_under_load_and_taken_back() -> Result<()> {
 
         ALL.iter().try_for_each(|node| restart(c, *node, &new))?;
         c.healthy(&ALL)?;
-        raise_the_level(c)?;
+        c.raise_level()?;
         trial.nothing_changes(c)?;
         node_identity::check(&ALL.map(|node| c.node(node)))?;
         let now = json_fields(c, &new)?;
@@ -93,14 +93,6 @@ fn release_0_9_is_upgraded_under_load_and_taken_back() -> Result<()> {
         trial.a_new_revision_repeats_no_init_container(c)?;
         trial.stored_content_starts_a_replica(c)
     })
-}
-
-fn raise_the_level(c: &Cluster) -> Result<()> {
-    // The request fails until every member has reported the new version.
-    until("a higher level", TIMEOUT, || {
-        Ok(c.node(0).api().post("/v1/cluster/features", &Value::Null).ok())
-    })?;
-    c.healthy(&ALL).map(drop)
 }
 
 /// Runs the command line `client` against a node's daemon, and returns its output.
