@@ -13,6 +13,8 @@ pub struct Hello {
     pub purpose: u32,
     #[prost(uint64, tag = "6")]
     pub lineage: u64,
+    #[prost(uint32, tag = "7")]
+    pub level: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refused {
@@ -77,20 +79,13 @@ pub struct StreamItem {
     pub payload: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StreamCredit {
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    #[prost(uint32, tag = "2")]
-    pub items: u32,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Cancel {
     #[prost(uint64, tag = "1")]
     pub id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerFrame {
-    #[prost(oneof = "peer_frame::Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "peer_frame::Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12")]
     pub body: ::core::option::Option<peer_frame::Body>,
 }
 /// Nested message and enum types in `PeerFrame`.
@@ -117,8 +112,6 @@ pub mod peer_frame {
         Answer(super::CallAnswer),
         #[prost(message, tag = "10")]
         Item(super::StreamItem),
-        #[prost(message, tag = "11")]
-        Credit(super::StreamCredit),
         #[prost(message, tag = "12")]
         Cancel(super::Cancel),
     }

@@ -18,12 +18,6 @@ pub const FRAME_HEADER: usize = 4;
 /// Maximum frame size in bytes, without the length prefix.
 pub const FRAME_MAX: usize = 8 * 1024 * 1024;
 
-/// The items that a stream on a connection for calls may send without a [`Frame::Credit`].
-pub const STREAM_WINDOW: u32 = 32;
-
-/// Maximum size in bytes of a stream item on a connection for calls.
-pub const STREAM_ITEM_MAX: usize = 1024 * 1024;
-
 /// Defines an enum with conversions to and from its wire numbers.
 macro_rules! numbers {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $number:literal),+ $(,)? }) => {
@@ -52,7 +46,7 @@ numbers! {
     Purpose {
         /// Raft messages from the client.
         Raft = 1,
-        /// Calls from the client, and its streams if either side is older than 0.6.
+        /// Calls from the client.
         Calls = 2,
         /// One snapshot and its acknowledgement.
         Snapshot = 3,
@@ -64,7 +58,7 @@ numbers! {
 numbers! {
     /// Reason for rejecting a hello.
     Refusal {
-        /// Another version of the peer protocol.
+        /// Another version of the peer protocol, or a release that is too old.
         Protocol = 1,
         /// Another cluster.
         Cluster = 2,
@@ -192,6 +186,8 @@ pub struct Hello {
     pub raft_id: u64,
     /// A raw [`Purpose`], so that an unknown value is rejected instead of failing to decode.
     pub purpose: u32,
+    /// The newest feature level that the sender supports; 0 up to release 0.9.0.
+    pub level: u32,
 }
 
 /// The result of a call or stream.
@@ -265,12 +261,7 @@ pub enum Frame {
         id: u64,
         payload: Vec<u8>,
     },
-    /// Allows the sender of a stream to send more items.
-    Credit {
-        id: u64,
-        items: u32,
-    },
-    /// Cancels a call or stream.
+    /// Cancels a call.
     Cancel {
         id: u64,
     },
@@ -315,8 +306,8 @@ pub fn decode_frame(bytes: &[u8]) -> Result<Frame, Error> {
 fn to_pb(frame: Frame) -> pb::peer_frame::Body {
     use pb::peer_frame::Body;
     match frame {
-        Frame::Hello(Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose }) => {
-            Body::Hello(pb::Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose })
+        Frame::Hello(Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose, level }) => {
+            Body::Hello(pb::Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose, level })
         }
         Frame::Refused { reason, epoch, protocol } => {
             Body::Refused(pb::Refused { reason, epoch, protocol })
@@ -333,7 +324,6 @@ fn to_pb(frame: Frame) -> pb::peer_frame::Body {
         Frame::OpenStream(request) => Body::OpenStream(request_to_pb(request)),
         Frame::Answer { id, outcome } => Body::Answer(response_to_pb(id, outcome)),
         Frame::Item { id, payload } => Body::Item(pb::StreamItem { id, payload }),
-        Frame::Credit { id, items } => Body::Credit(pb::StreamCredit { id, items }),
         Frame::Cancel { id } => Body::Cancel(pb::Cancel { id }),
     }
 }
@@ -341,8 +331,9 @@ fn to_pb(frame: Frame) -> pb::peer_frame::Body {
 fn from_pb(body: pb::peer_frame::Body) -> Result<Frame, Error> {
     use pb::peer_frame::Body;
     Ok(match body {
-        Body::Hello(pb::Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose }) => {
-            Frame::Hello(Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose })
+        Body::Hello(hello) => {
+            let pb::Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose, level } = hello;
+            Frame::Hello(Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose, level })
         }
         Body::Refused(pb::Refused { reason, epoch, protocol }) => {
             Frame::Refused { reason, epoch, protocol }
@@ -359,7 +350,6 @@ fn from_pb(body: pb::peer_frame::Body) -> Result<Frame, Error> {
         Body::OpenStream(request) => Frame::OpenStream(request_from_pb(request)),
         Body::Answer(answer) => response_from_pb(answer)?,
         Body::Item(item) => Frame::Item { id: item.id, payload: item.payload },
-        Body::Credit(credit) => Frame::Credit { id: credit.id, items: credit.items },
         Body::Cancel(cancel) => Frame::Cancel { id: cancel.id },
     })
 }

@@ -25,6 +25,7 @@ fn frames() -> Vec<Frame> {
             lineage: 0,
             raft_id: u64::MAX,
             purpose: Purpose::Calls.number(),
+            level: 0,
         }),
         Frame::Refused { reason: Refusal::Epoch.number(), epoch: 3, protocol: 1 },
         Frame::Raft(vec![vec![8, 1], Vec::new(), vec![255; 3]]),
@@ -38,7 +39,6 @@ fn frames() -> Vec<Frame> {
         answer(4, Outcome::TooMany),
         answer(5, Outcome::UnknownMethod),
         Frame::Item { id: 2, payload: b"line".to_vec() },
-        Frame::Credit { id: 2, items: 16 },
         Frame::Cancel { id: 2 },
     ]
 }

@@ -111,7 +111,7 @@ pub async fn readmit(
         return Err(Fault::new(ErrorCode::Internal, "unexpected reply to the rejoin command"));
     };
     let epoch = cluster.view().state.cluster.as_ref().map_or(1, |cluster| cluster.epoch);
-    let name = cluster.view().state.nodes.get(&node).map(|member| member.name.to_string());
+    let name = jaco_state::host_of(&cluster.view().state, &node);
     Ok(RejoinReply { raft_id, epoch, name, peers: member_list(&cluster, &node).peers })
 }
 

@@ -36,7 +36,6 @@ pub(crate) struct AdmitReply {
     pub(crate) cluster_id: String,
     pub(crate) epoch: u64,
     /// The id of the lineage; 0 in the first epoch.
-    #[serde(default)]
     pub(crate) lineage: u64,
     pub(crate) node: NodeId,
     pub(crate) raft_id: u64,
@@ -68,51 +67,22 @@ pub struct RejoinReply {
     pub(crate) raft_id: u64,
     pub(crate) epoch: u64,
     pub(crate) peers: Vec<PeerRecord>,
-    /// The caller's name in the cluster, which its hostname may no longer be. Versions up to 0.6
-    /// omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) name: Option<String>,
+    /// The caller's name in the cluster, which its hostname may no longer be.
+    pub(crate) name: String,
 }
 
 /// Requests a certificate in PEM with hostnames and addresses.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct RenewWithNames {
+pub struct Renew {
     /// The signing request, DER.
     pub(crate) csr: Vec<u8>,
     pub(crate) names: BTreeSet<String>,
-}
-
-impl Call for RenewWithNames {
-    const METHOD: Method = Method::RenewCertificate;
-    const TIMEOUT: Duration = LEADER_TIMEOUT;
-    type Reply = Raw;
-}
-
-/// Requests a certificate in PEM for a signing request in DER, as versions up to 0.5 do. Any bytes
-/// decode as this call, so its handler comes after that of [`RenewWithNames`].
-#[derive(Debug)]
-pub struct Renew(pub(crate) Vec<u8>);
-
-impl From<Renew> for RenewWithNames {
-    fn from(Renew(csr): Renew) -> RenewWithNames {
-        RenewWithNames { csr, names: BTreeSet::new() }
-    }
 }
 
 impl Call for Renew {
     const METHOD: Method = Method::RenewCertificate;
     const TIMEOUT: Duration = LEADER_TIMEOUT;
     type Reply = Raw;
-}
-
-impl Payload for Renew {
-    fn encode(self) -> Vec<u8> {
-        self.0
-    }
-
-    fn decode(bytes: Vec<u8>) -> Result<Self, DecodeError> {
-        Ok(Renew(bytes))
-    }
 }
 
 /// Requests the member list. It has the caller's addresses, in case the caller has moved.

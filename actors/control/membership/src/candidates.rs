@@ -1,6 +1,6 @@
 //! Listens on the addresses that this node might adopt, and has its peers connect to them.
 
-use crate::address::{automatic_port, source_ip_for};
+use crate::address::automatic_port;
 use crate::calls::ConnectBack;
 use crate::{Driver, Host};
 use futures_util::StreamExt;
@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use jaco_kit::{error_chain, task};
 use jaco_membership_core::Input;
-use jaco_model::{ErrorCode, NodeId};
+use jaco_model::NodeId;
 use jaco_peers::transport::Peers;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -51,14 +51,7 @@ async fn reached_by_any(driver: &Driver, peers: &[NodeId], ip: IpAddr) -> Option
 async fn is_reached_by(driver: &Driver, peer: &NodeId, ip: IpAddr) -> bool {
     let Some(transport) = driver.peers() else { return false };
     let Ok(candidate) = driver.host.resolve_at(ip) else { return false };
-    match driver.rpc.call(peer, ConnectBack { address: candidate.public_peer }).await {
-        // With `advertise_addr`, the peer dials the same address for every candidate.
-        Ok(has_connected) => has_connected && transport.was_reached_at(candidate.peer),
-        // An older release does not connect back, but its reply has reached the source of the call.
-        Err(fault) if fault.code == ErrorCode::VersionSkew => {
-            let Some(address) = transport.address_of(peer) else { return false };
-            task::blocking(move || source_ip_for(&address)).await == Some(ip)
-        }
-        Err(_) => false,
-    }
+    let reply = driver.rpc.call(peer, ConnectBack { address: candidate.public_peer }).await;
+    // With `advertise_addr`, the peer dials the same address for every candidate.
+    reply.is_ok_and(|has_connected| has_connected && transport.was_reached_at(candidate.peer))
 }

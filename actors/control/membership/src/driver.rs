@@ -1,7 +1,7 @@
 //! [`Driver`]: performs the effects of the membership core.
 
 use crate::address::private_addresses;
-use crate::calls::{ListMembers, Renew, RenewWithNames, StandingRequest};
+use crate::calls::{ListMembers, Renew, StandingRequest};
 use crate::candidates::{Listeners, request_connections};
 use crate::error::{internal, random_error};
 use crate::peer_port::{describe, roster_entry};
@@ -192,8 +192,8 @@ impl Driver {
                     Exit::Restart
                 }));
             }
-            (Effect::Renew { leader, with_names, new_ca }, Some(port)) => {
-                let renewal = self.clone().renew(leader, with_names, new_ca, port.clone());
+            (Effect::Renew { leader, new_ca }, Some(port)) => {
+                let renewal = self.clone().renew(leader, new_ca, port.clone());
                 self.start_operation(async move {
                     renewal.await.map(Input::CertificateChanged).unwrap_or_else(|fault| {
                         tracing::warn!(%fault, "the node's certificate was not renewed");
@@ -232,7 +232,6 @@ impl Driver {
     async fn renew(
         self,
         leader: NodeId,
-        with_names: bool,
         new_ca: Option<String>,
         port: PeerPort,
     ) -> Result<Certificate, Fault> {
@@ -241,11 +240,8 @@ impl Driver {
         let old = NodeFiles::read(data_dir).map_err(internal)?;
         let old = old.ok_or_else(|| Fault::new(ErrorCode::StorageFailed, "node.crt is missing"))?;
         let csr = NodeKey::from_pem(&old.key).map_err(internal)?.csr_der;
-        let Raw(certificate) = if with_names {
-            self.rpc.call(&leader, RenewWithNames { csr, names: wanted_names.clone() }).await?
-        } else {
-            self.rpc.call(&leader, Renew(csr)).await?
-        };
+        let request = Renew { csr, names: wanted_names.clone() };
+        let Raw(certificate) = self.rpc.call(&leader, request).await?;
         let certificate = String::from_utf8(certificate).map_err(internal)?;
         if new_ca.as_ref().is_some_and(|ca| !is_issued_by(&certificate, ca)) {
             let message = "the leader has another cluster CA than this node's state";

@@ -5,8 +5,8 @@ use crate::error::{internal, random_error, storage_failed};
 use crate::host::no_address;
 use crate::transition::{Kind, Transition};
 use crate::{Host, Storage, address, greeting, join_key, lineage, node_name};
-use jaco_endpoints::ADMIT_PATH;
-use jaco_endpoints::view::{ErrorBody, JoinRequest, JoinView};
+use jaco_endpoints::view::{ErrorBody, JoinRequest, JoinView, VersionView};
+use jaco_endpoints::{ADMIT_PATH, Endpoint, GetVersion};
 use jaco_kit::{Entropy, error_chain};
 use jaco_membership_core::messages::{
     AdmitRequest, LEVEL_OFFSET, LineageReport, PeerRecord, Standing,
@@ -14,7 +14,7 @@ use jaco_membership_core::messages::{
 use jaco_model::entity::Lineage;
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, level};
 use jaco_peers::pki::{self, JoinToken};
-use jaco_peers::{JoinError, NodeFiles, Pins, join_call};
+use jaco_peers::{JoinError, NodeFiles, Pins, join_call, public_get};
 use jaco_raft::{HostDisk, Marker, Store};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +24,8 @@ pub(crate) const TRIES: u32 = 20;
 pub(crate) const PAUSE: Duration = Duration::from_millis(500);
 /// Retries after a lost response. They are few, because each may take a full timeout.
 const LOST_TRIES: u32 = 2;
+
+const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Joins a cluster. The secret is sent only after the peer was verified against the CA digest in
 /// the token.
@@ -108,6 +110,7 @@ async fn obtain_identity(
 ) -> Result<(Marker, NodeFiles, Vec<PeerRecord>), Fault> {
     host.check_configured_addresses()?;
     let token = parse_token(request)?;
+    refuse_old_cluster(&request.peer, &token).await?;
     let node_dir = host.node_dir();
     let key = join_key::load_or_create(&node_dir, &token)?;
     let peer = request.peer.clone();
@@ -151,6 +154,25 @@ async fn obtain_identity(
         created_at_ms: host.now().0,
     };
     Ok((marker, files, reply.peers))
+}
+
+/// Fails if the peer runs a release that would admit this node, which then refuses all members. The
+/// join request reports any other problem with the peer.
+async fn refuse_old_cluster(peer: &str, token: &JoinToken) -> Result<(), Fault> {
+    let pins = Pins { ca: token.digest, key: None };
+    let response = public_get(peer, &pins, GetVersion::ROUTE.path);
+    let version = match tokio::time::timeout(VERSION_TIMEOUT, response).await {
+        Ok(Ok((200, body))) => {
+            serde_json::from_slice::<VersionView>(&body).map_err(internal)?.version
+        }
+        // Releases up to 0.5 serve only the join API there.
+        Ok(Ok((404, _))) => String::new(),
+        _ => return Ok(()),
+    };
+    if level::of_version(&version) < level::FLOOR {
+        return Err(level::too_old(&format!("the node at {peer}"), &version));
+    }
+    Ok(())
 }
 
 /// Sends the join request, retrying while there is no leader or after a lost response.

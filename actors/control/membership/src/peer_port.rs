@@ -93,9 +93,8 @@ pub(crate) fn describe(
     let names = host_names(&files.certificate)?;
     let Validity { not_before, not_after } = identity.validity();
     let validity = not_before..=not_after;
-    let serial = identity.id().serial;
     let issuer = is_issued_by(&files.certificate, &files.roots).then(|| files.roots.clone());
-    Ok(Certificate { validity, serial, issuer, names, wanted_names })
+    Ok(Certificate { validity, issuer, names, wanted_names })
 }
 
 pub(crate) fn roster_entry(Peer { record, serials, is_current }: Peer) -> RosterEntry {

@@ -84,7 +84,6 @@ pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), F
         tracing::warn!(command, "a command of this node's old log was discarded");
     }
     let view = host.joined(&marker);
-    let name = name.unwrap_or_else(|| view.host.clone());
     Ok((storage, JoinView { host: name.clone(), hostname: name, discarded, ..view }))
 }
 

@@ -14,7 +14,7 @@ use jaco_membership_core::messages::{LogReport, PeerRecord};
 use jaco_membership_core::rescue::{Contact, Survey};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::NodeFiles;
-use jaco_peers::rpc::{ReadIndex, Rpc};
+use jaco_peers::rpc::Rpc;
 use jaco_raft::{HostDisk, Loaded, Marker, Store};
 use jaco_wiring::Replayed;
 use std::collections::BTreeMap;
@@ -142,9 +142,8 @@ async fn contact_others(
 async fn contact(rpc: &Rpc, node: &NodeId) -> Contact {
     match rpc.call(node, DescribeLog {}).await {
         Ok(report) => Contact::Survivor(report),
-        Err(fault) if fault.code == ErrorCode::VersionSkew => {
-            Contact::Undescribed { leads: rpc.call(node, ReadIndex).await.is_ok() }
-        }
+        // Its report on the join API says whether it has a leader.
+        Err(fault) if fault.code == ErrorCode::VersionSkew => Contact::Undescribed { leads: false },
         Err(_) => Contact::Absent,
     }
 }

@@ -1,6 +1,6 @@
 //! The uses of the cluster CA in a running cluster: node certificates and join tokens.
 
-use crate::calls::RenewWithNames;
+use crate::calls::Renew;
 use crate::cluster::{Cluster, propose_as_leader};
 use crate::error::internal;
 use jaco_endpoints::view::JoinTokenView;
@@ -8,7 +8,7 @@ use jaco_membership_core::admission::bad_request;
 use jaco_membership_core::names::certificate_names;
 use jaco_model::command::Command;
 use jaco_model::entity::ClusterCaPem;
-use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
+use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_peers::pki::{self, ClusterCa, JoinToken, NODE_LIFETIME, NodeKey};
 use jaco_peers::rpc::Raw;
@@ -20,7 +20,7 @@ use std::time::Duration;
 pub async fn renew(
     cluster: impl Cluster,
     node: NodeId,
-    RenewWithNames { csr, names }: RenewWithNames,
+    Renew { csr, names }: Renew,
 ) -> Result<Raw, Fault> {
     let key = pki::csr_key_digest(&csr).map_err(|_| bad_request("csr"))?;
     let state = cluster.view().state;
@@ -49,8 +49,7 @@ pub(crate) async fn sign(
     let names = Vec::from_iter(certificate_names(&state, node, names));
     let signed =
         cluster_ca.sign_node(csr, &id, node, &names, now, NODE_LIFETIME).map_err(internal)?;
-    let key = pki::csr_key_digest(csr).map_err(internal)?;
-    let key = (state.feature_level() >= level::MEMBER_KEYS).then_some(key);
+    let key = Some(pki::csr_key_digest(csr).map_err(internal)?);
     let node = node.clone();
     let serial = signed.serial;
     propose_as_leader(cluster, Command::RecordCertificate { node, serial, key }).await?;

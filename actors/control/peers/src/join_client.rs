@@ -4,10 +4,10 @@ use std::io;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::Request;
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper::header::{CONTENT_TYPE, HOST};
+use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
@@ -80,8 +80,32 @@ pub async fn join_call(
     path: &str,
     body: Vec<u8>,
 ) -> Result<(u16, Vec<u8>), JoinError> {
+    send(address, pins, Method::POST, path, body).await
+}
+
+/// Like [`join_call`], for a public endpoint of the API on the same port.
+///
+/// # Errors
+/// See [`JoinError`].
+pub async fn public_get(
+    address: &str,
+    pins: &Pins,
+    path: &str,
+) -> Result<(u16, Vec<u8>), JoinError> {
+    send(address, pins, Method::GET, path, Vec::new()).await
+}
+
+async fn send(
+    address: &str,
+    pins: &Pins,
+    method: Method,
+    path: &str,
+    body: Vec<u8>,
+) -> Result<(u16, Vec<u8>), JoinError> {
     let timed_out = || JoinError::Timeout { address: address.into() };
-    let request = Request::post(path)
+    let request = Request::builder()
+        .method(method)
+        .uri(path)
         .header(HOST, address)
         .header(CONTENT_TYPE, "application/json")
         .body(Full::new(Bytes::from(body)))

@@ -23,5 +23,5 @@ pub mod transport;
 pub use error::Error;
 pub use jaco_pki as pki;
 pub use jaco_wire::peer::{Method, Refusal};
-pub use join_client::{JoinError, Pins, join_call};
+pub use join_client::{JoinError, Pins, join_call, public_get};
 pub use node_files::NodeFiles;

@@ -22,8 +22,10 @@ pub fn check_request(
             .with("skew_seconds", skew / 1_000)
             .with("hint", "set the clock of the new node, for instance by NTP"));
     }
-    let recovered = state.last_recovery().map_or(0, |_| level::RECOVERY);
-    if request.level < state.feature_level().max(recovered) + LEVEL_OFFSET {
+    if request.level < level::FLOOR + LEVEL_OFFSET {
+        return Err(level::too_old("the new node", &request.version));
+    }
+    if request.level < state.feature_level() + LEVEL_OFFSET {
         let message = "the new node's daemon is older than the cluster's";
         return Err(Fault::new(ErrorCode::VersionSkew, message)
             .with("have", &request.version)

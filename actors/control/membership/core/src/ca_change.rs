@@ -4,7 +4,6 @@
 
 use crate::{Certificate, View};
 use jaco_kit_core::{Backoff, Mono};
-use jaco_model::level;
 use std::time::Duration;
 
 const FIRST_RETRY: Duration = Duration::from_secs(1);
@@ -57,8 +56,7 @@ impl CaChange {
 }
 
 fn open_step(view: &View, own: &Certificate) -> Option<CaStep> {
-    // Below that level, repeated renewals would displace the serial number that is in use.
-    if !view.is_current() || view.state.feature_level() < level::MEMBER_KEYS {
+    if !view.can_renew() {
         return None;
     }
     let ca = &view.state.cluster_ca()?.certificate;

@@ -55,8 +55,6 @@ pub enum Effect {
     /// Obtain a certificate for the current key, store it and switch to it.
     Renew {
         leader: NodeId,
-        /// False if the leader runs a version that puts no names into certificates.
-        with_names: bool,
         /// The certificate of another CA than this node's, which must be the issuer; PEM.
         new_ca: Option<String>,
     },

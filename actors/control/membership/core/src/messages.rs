@@ -12,7 +12,7 @@ pub struct PeerRecord {
     pub node: NodeId,
     pub raft_id: u64,
     pub address: String,
-    /// `host:port` of the join API; empty in the lists of versions up to 0.5.
+    /// `host:port` of the join API; empty in the peers files of versions up to 0.5.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub api_address: String,
     /// The listed key; `None` below feature level 6.
@@ -38,7 +38,7 @@ pub struct MemberList {
     /// The peer's applied index, or 0 for the file.
     pub applied_index: u64,
     pub peers: Vec<PeerRecord>,
-    /// The raft ids that the asking node had before it rejoined. Versions up to 0.6 send none.
+    /// The raft ids that the asking node had before it rejoined.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_raft_ids: Vec<u64>,
 }
@@ -119,11 +119,12 @@ pub struct AdmitRequest {
     pub now_ms: u64,
     /// The newest feature level that the node supports, plus [`LEVEL_OFFSET`].
     pub level: u32,
-    /// The names that the node requests for its certificate.
+    /// The names that the node requests for its certificate. A release that sends none must still get
+    /// its refusal.
     #[serde(default)]
     pub names: BTreeSet<String>,
-    /// The text that the node sends to each caller at `address` during this request. Older
-    /// releases and running members send none.
+    /// The text that the node sends to each caller at `address` during this request. A running
+    /// member sends none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub greeting: Option<String>,
 }

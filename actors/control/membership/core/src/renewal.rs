@@ -13,7 +13,7 @@ use crate::ca_change::{CaChange, CaStep};
 use crate::names::certificate_names;
 use crate::{Effect, Notice, View};
 use jaco_kit_core::{Mono, Now};
-use jaco_model::{WallMs, level};
+use jaco_model::WallMs;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -32,7 +32,6 @@ const OUTDATED_RETRY_INTERVAL: Duration = Duration::from_mins(1);
 #[derive(Clone, Debug)]
 pub struct Certificate {
     pub validity: RangeInclusive<WallMs>,
-    pub serial: String,
     /// The text of `ca.crt`, if that CA has signed it. A crash can leave the file of another.
     pub issuer: Option<String>,
     /// Its hostnames and addresses.
@@ -46,7 +45,7 @@ impl Certificate {
     pub fn unnamed(validity: RangeInclusive<WallMs>) -> Certificate {
         let names = BTreeSet::new();
         let wanted_names = BTreeSet::new();
-        Certificate { validity, serial: String::new(), issuer: None, names, wanted_names }
+        Certificate { validity, issuer: None, names, wanted_names }
     }
 }
 
@@ -96,17 +95,13 @@ impl Renewal {
     /// Finds out whether the certificate is outdated, after a change of the members or the leader.
     pub(crate) fn review(&mut self, view: &View) {
         let state = &view.state;
-        let Certificate { serial, names, wanted_names, .. } = &self.certificate;
-        let can_judge = view.has_caught_up && signs_names(view);
-        let me = if can_judge { state.nodes.get(&view.me) } else { None };
+        let Certificate { names, wanted_names, .. } = &self.certificate;
+        let me = if view.is_current() { state.nodes.get(&view.me) } else { None };
         self.is_outdated = me.is_some_and(|me| {
             let has_ca = state.cluster.as_ref().is_some_and(|cluster| cluster.trust.is_some());
             // A single node whose ports were closed at the raise.
-            let lacks_key =
-                has_ca && me.key.is_none() && state.feature_level() >= level::MEMBER_KEYS;
-            // After a lost reply, one more serial would displace the one in use.
-            let is_safe = me.key.is_some() || me.serials.last() == Some(serial);
-            lacks_key || (is_safe && *names != certificate_names(state, &me.id, wanted_names))
+            let lacks_key = has_ca && me.key.is_none();
+            lacks_key || *names != certificate_names(state, &me.id, wanted_names)
         });
     }
 
@@ -119,13 +114,9 @@ impl Renewal {
                 effects.push(Effect::Log(Notice::Expired));
             }
         }
-        if let (Phase::Due, true, Some(leader)) = (&self.phase, view.has_caught_up, &view.leader) {
+        if let (Phase::Due, true, Some(leader)) = (&self.phase, view.can_renew(), &view.leader) {
             self.phase = Phase::Renewing;
-            effects.push(Effect::Renew {
-                leader: leader.clone(),
-                with_names: signs_names(view),
-                new_ca: None,
-            });
+            effects.push(Effect::Renew { leader: leader.clone(), new_ca: None });
         }
     }
 
@@ -138,7 +129,7 @@ impl Renewal {
             CaStep::Renew(ca) => {
                 let leader = view.leader.clone()?;
                 self.phase = Phase::Renewing;
-                Some(Effect::Renew { leader, with_names: signs_names(view), new_ca: Some(ca) })
+                Some(Effect::Renew { leader, new_ca: Some(ca) })
             }
         }
     }
@@ -172,10 +163,4 @@ impl Renewal {
         let early = (third / 10 * 2).saturating_mul(self.jitter) / 100;
         now.wall.0 < start || end.saturating_sub(now.wall.0) <= third - third / 10 + early
     }
-}
-
-/// Returns true if the leader's version puts names into certificates.
-fn signs_names(view: &View) -> bool {
-    let leader = view.leader.as_ref().and_then(|leader| view.state.nodes.get(leader));
-    leader.is_some_and(|leader| level::of_version(&leader.facts.version) >= level::MEMBER_KEYS)
 }

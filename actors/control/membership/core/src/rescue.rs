@@ -14,7 +14,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub enum Contact {
     Survivor(LogReport),
-    /// Its version has no such call, or only its join API responds. `leads` is true if it has a leader.
+    /// Its release is too old, or only its join API responds. `leads` is true if it has a leader.
     Undescribed {
         leads: bool,
     },
@@ -33,7 +33,9 @@ impl Contact {
         let has_leader = report.has_leader;
         if is_superseded(own, state, report) {
             *self = Contact::Ahead { epoch, has_leader };
-        } else if matches!(self, Contact::Absent) && report.lineage() == own {
+        } else if matches!(self, Contact::Absent | Contact::Undescribed { .. })
+            && report.lineage() == own
+        {
             *self = Contact::Undescribed { leads: has_leader };
         }
     }

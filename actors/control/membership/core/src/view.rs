@@ -31,6 +31,11 @@ impl View {
         self.has_caught_up && self.leader.is_some()
     }
 
+    /// Returns true if there is a leader to sign a certificate. Below the floor it records none.
+    pub(crate) fn can_renew(&self) -> bool {
+        self.is_current() && !self.state.is_below_floor()
+    }
+
     pub(crate) fn others(&self) -> impl Iterator<Item = &Node> {
         self.state.nodes.values().map(|node| &**node).filter(|node| node.id != self.me)
     }

@@ -44,7 +44,9 @@ fn decode_with<T: Payload>(
     let unreachable = fault(ErrorCode::NodeUnreachable, error.to_string());
     Err(match error {
         CallError::Refused(text) => decode_fault(&text),
-        CallError::UnknownMethod => Fault { code: ErrorCode::VersionSkew, ..unreachable },
+        CallError::TooOld | CallError::UnknownMethod => {
+            Fault { code: ErrorCode::VersionSkew, ..unreachable }
+        }
         CallError::TooMany => {
             Fault { code: ErrorCode::TooManyRequests, ..unreachable }.with_retry_after_seconds(1)
         }

@@ -30,8 +30,8 @@ pub struct Handlers {
 }
 
 impl Handlers {
-    /// Adds the handler of a call. Calls that share a method, as those of content and images have
-    /// since 0.5, must each be a JSON object with one field of its own.
+    /// Adds the handler of a call. Calls that share a method, as those of content and images do,
+    /// must each be a JSON object with one field of its own.
     pub fn call<X, C, F>(
         &mut self,
         context: X,

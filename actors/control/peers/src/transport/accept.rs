@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jaco_model::NodeId;
 use jaco_wire::peer::{Frame, Purpose, Refusal};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
@@ -19,7 +20,7 @@ use crate::transport::frames::ConnectionError;
 use crate::transport::limiter::{Limiter, Permit};
 use crate::transport::shared::{Shared, lock};
 use crate::transport::socket::{LimitedSocket, USER_TIMEOUT, set_options};
-use crate::transport::{hello, raft_receive, rpc_server, snapshot_receive, stream_server};
+use crate::transport::{hello, raft_receive, release, rpc_server, snapshot_receive, stream_server};
 
 /// Delay after `accept` fails, usually for lack of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -125,10 +126,7 @@ async fn negotiate_and_serve(
 ) -> Result<(), ConnectionError> {
     let time_limit = shared.config.limits.handshake_timeout;
     let first = connection.reader.next_within(time_limit).await?;
-    let purpose = match &first {
-        Frame::Hello(hello) => hello::check(&shared.config, hello, raft_id),
-        _ => Err(Refusal::Malformed),
-    };
+    let purpose = check_first_frame(shared, &connection.id.node_id, &first, raft_id).await;
     let agreed = purpose.and_then(|purpose| {
         let limit = match purpose {
             // The caller limits each method; this allows for several, and for half-open connections.
@@ -178,4 +176,22 @@ async fn negotiate_and_serve(
             () = outdated => Err(ConnectionError::Closed),
         },
     }
+}
+
+/// Checks the hello of a member and its release. Returns the purpose of the connection.
+async fn check_first_frame(
+    shared: &Shared,
+    node: &NodeId,
+    first: &Frame,
+    raft_id: u64,
+) -> Result<Purpose, Refusal> {
+    let Frame::Hello(hello) = first else { return Err(Refusal::Malformed) };
+    let purpose = hello::check(&shared.config, hello, raft_id)?;
+    // A peer is missing only for the moment in which the roster is replaced.
+    if let Some(peer) = shared.peer(node)
+        && !release::admits_client(shared, &peer, hello, purpose).await
+    {
+        return Err(Refusal::Protocol);
+    }
+    Ok(purpose)
 }

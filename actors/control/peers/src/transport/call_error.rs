@@ -18,6 +18,9 @@ pub enum CallError {
     /// The node is not a member or cannot be reached. The call was not sent.
     #[error("the node cannot be reached")]
     Unreachable,
+    /// The node has last answered with a release that this version refuses. The call was not sent.
+    #[error("the node runs a release that is too old")]
+    TooOld,
     /// The call may have taken effect.
     #[error("the node did not respond in time")]
     Timeout,

@@ -34,8 +34,7 @@ pub struct Limits {
     pub queue_bytes: usize,
     /// Open requests per RPC connection.
     pub calls: usize,
-    /// Open streams of one method to one peer. Below `calls`, because a peer older than 0.6 carries
-    /// calls and streams on the same connection.
+    /// Open streams of one method to one peer.
     pub streams: usize,
     /// Payload bytes per RPC connection; applies separately to queued and to in-progress payloads.
     pub call_bytes: u32,

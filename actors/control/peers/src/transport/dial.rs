@@ -2,7 +2,7 @@
 
 use std::io;
 
-use jaco_wire::peer::{Frame, Purpose, Refusal};
+use jaco_wire::peer::{Frame, Hello, Purpose, Refusal};
 use rustls::pki_types::ServerName;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
@@ -13,10 +13,10 @@ use crate::pki::{PeerId, dns_name};
 use crate::tls::{PEER_ALPN, peer_client_config};
 use crate::transport::counters::count;
 use crate::transport::frames::{ConnectionError, FrameReader, FrameWriter};
-use crate::transport::hello;
 use crate::transport::peer::Peer;
 use crate::transport::shared::Shared;
 use crate::transport::socket::{LimitedSocket, SNAPSHOT_USER_TIMEOUT, USER_TIMEOUT, set_options};
+use crate::transport::{hello, release};
 
 /// An authenticated connection after both hellos.
 #[derive(Debug)]
@@ -60,9 +60,11 @@ pub(super) enum DialError {
     Refused { why: Refusal },
     #[error("the hello failed")]
     Hello(#[source] ConnectionError),
+    #[error("its release is too old, or cannot be found out")]
+    Release,
 }
 
-/// Connects to a peer, verifies its identity and exchanges hello frames.
+/// Connects to a peer, verifies its identity and its release, and exchanges hello frames.
 pub(super) async fn dial(
     shared: &Shared,
     peer: &Peer,
@@ -88,6 +90,20 @@ pub(super) async fn dial(
 }
 
 async fn attempt(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection, DialError> {
+    let connected = handshake(shared, peer, purpose).await;
+    let (connection, theirs) = connected.inspect_err(|_| release::forget_refusal(peer))?;
+    if !release::is_supported(shared, peer, &theirs).await {
+        return Err(DialError::Release);
+    }
+    Ok(connection)
+}
+
+/// Connects to a peer of any release. Returns the connection and the peer's hello.
+pub(super) async fn handshake(
+    shared: &Shared,
+    peer: &Peer,
+    purpose: Purpose,
+) -> Result<(Connection, Hello), DialError> {
     let limits = &shared.config.limits;
     let socket = timeout(limits.connect_timeout, TcpStream::connect(peer.address.as_str()))
         .await
@@ -116,8 +132,8 @@ async fn attempt(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Conne
     let mut connection = Connection::new(TlsStream::Client(stream), id);
     let hellos =
         timeout(limits.handshake_timeout, exchange(shared, peer, purpose, &mut connection));
-    hellos.await.map_err(|_| DialError::Timeout)??;
-    Ok(connection)
+    let theirs = hellos.await.map_err(|_| DialError::Timeout)??;
+    Ok((connection, theirs))
 }
 
 async fn exchange(
@@ -125,12 +141,12 @@ async fn exchange(
     peer: &Peer,
     purpose: Purpose,
     connection: &mut Connection,
-) -> Result<(), DialError> {
+) -> Result<Hello, DialError> {
     let local = hello::local(&shared.config, purpose);
     connection.writer.write(Frame::Hello(local)).await.map_err(DialError::Hello)?;
     match connection.reader.next().await.map_err(DialError::Hello)? {
         Frame::Hello(theirs) => match hello::check(&shared.config, &theirs, peer.raft_id) {
-            Ok(agreed) if agreed == purpose => Ok(()),
+            Ok(agreed) if agreed == purpose => Ok(theirs),
             Ok(_) => Err(DialError::Refused { why: Refusal::Malformed }),
             Err(why) => Err(DialError::Refused { why }),
         },

@@ -22,7 +22,7 @@ use crate::transport::counters::{Counters, count};
 use crate::transport::peer::Peer;
 use crate::transport::shared::{Shared, lock};
 use crate::transport::stream::ByteStream;
-use crate::transport::{accept, dial, rpc_client, snapshot_send, socket, stream_client};
+use crate::transport::{accept, dial, release, rpc_client, snapshot_send, socket, stream_client};
 
 /// Carries encoded calls and streams to peers. The results may be polled on any runtime.
 pub trait Transport: Send + Sync + 'static {
@@ -183,7 +183,13 @@ impl Transport for Peers {
         timeout: Duration,
     ) -> BoxFuture<'static, CallResult> {
         let peer = self.shared.peer(node).ok_or(CallError::Unreachable);
-        let call = async move { rpc_client::call(peer?, method, payload, timeout).await };
+        let call = async move {
+            let peer = peer?;
+            match rpc_client::call(&peer, method, payload, timeout).await {
+                Err(CallError::Unreachable) if release::is_too_old(&peer) => Err(CallError::TooOld),
+                result => result,
+            }
+        };
         let task = self.shared.runtime.spawn(task::awaited("peer-call", call));
         let abort = task::AbortOnDrop::of(&task);
         Box::pin(async move {

@@ -1,5 +1,6 @@
 //! The hello exchange, which checks protocol version, cluster, lineage and raft id.
 
+use jaco_model::level;
 use jaco_wire::peer::{Frame, Hello, PEER_PROTOCOL, Purpose, Refusal};
 
 use crate::transport::config::Config;
@@ -13,6 +14,7 @@ pub(super) fn local(config: &Config, purpose: Purpose) -> Hello {
         lineage: config.lineage.id,
         raft_id: config.raft_id,
         purpose: purpose.number(),
+        level: level::NEWEST,
     }
 }
 

@@ -18,6 +18,7 @@ mod raft_filter;
 mod raft_queue;
 mod raft_receive;
 mod raft_send;
+mod release;
 mod rpc_client;
 mod rpc_connection;
 mod rpc_server;

@@ -39,15 +39,14 @@ impl Outbox {
         permits.is_ok_and(|permits| self.put(frame, Some(permits)))
     }
 
-    /// Waits for capacity and queues a frame. Returns false if the writer task has ended.
-    pub(super) async fn push(&self, frame: Frame) -> bool {
-        match self.permits.clone().acquire_many_owned(self.weight(&frame)).await {
-            Ok(permits) => self.put(frame, Some(permits)),
-            Err(_) => false,
+    /// Waits for capacity and queues a frame. It is lost if the writer task has ended.
+    pub(super) async fn push(&self, frame: Frame) {
+        if let Ok(permits) = self.permits.clone().acquire_many_owned(self.weight(&frame)).await {
+            self.put(frame, Some(permits));
         }
     }
 
-    /// Queues a cancellation or credit without charging its bytes. It is lost only if more of
+    /// Queues a cancellation without charging its bytes. It is lost only if more of
     /// them wait than [`Outbox::new`] was told.
     pub(super) fn push_small(&self, frame: Frame) {
         self.put(frame, None);
@@ -59,10 +58,8 @@ impl Outbox {
 
     fn weight(&self, frame: &Frame) -> u32 {
         let payload = match frame {
-            Frame::Call(request) | Frame::OpenStream(request) => request.payload.len(),
-            Frame::Answer { outcome: Outcome::Done(payload), .. } | Frame::Item { payload, .. } => {
-                payload.len()
-            }
+            Frame::Call(request) => request.payload.len(),
+            Frame::Answer { outcome: Outcome::Done(payload), .. } => payload.len(),
             Frame::Answer { outcome: Outcome::Refused(reason), .. } => reason.len(),
             _ => 0,
         };
@@ -75,26 +72,26 @@ impl Outbox {
 mod tests {
     use super::*;
 
-    fn item(len: usize) -> Frame {
-        Frame::Item { id: 1, payload: vec![0; len] }
+    fn answer(len: usize) -> Frame {
+        Frame::Answer { id: 1, outcome: Outcome::Done(vec![0; len]) }
     }
 
     #[tokio::test]
     async fn capacity_is_acquired_and_released() {
         let (outbox, mut written) = Outbox::new(10_000, 1);
-        assert!(outbox.try_push(item(7_000)));
-        assert!(!outbox.try_push(item(7_000)));
+        assert!(outbox.try_push(answer(7_000)));
+        assert!(!outbox.try_push(answer(7_000)));
         drop(written.recv().await);
-        assert!(outbox.try_push(item(50_000)), "the largest frame fits into an empty outbox");
+        assert!(outbox.try_push(answer(50_000)), "the largest frame fits into an empty outbox");
         outbox.push_small(Frame::Cancel { id: 1 });
         drop(written);
-        assert!(!outbox.try_push(item(1)));
+        assert!(!outbox.try_push(answer(1)));
     }
 
     #[test]
     fn small_frames_have_their_own_room_which_is_bounded() {
         let (outbox, written) = Outbox::new(10 * 1_024, 3);
-        while outbox.try_push(item(0)) {}
+        while outbox.try_push(answer(0)) {}
         assert_eq!(written.len(), 10);
         for id in 0..100 {
             outbox.push_small(Frame::Cancel { id });

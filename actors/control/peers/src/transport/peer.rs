@@ -13,6 +13,7 @@ use crate::tls::RosterEntry;
 use crate::transport::config::Limits;
 use crate::transport::outbox::Outgoing;
 use crate::transport::raft_queue::Queue;
+use crate::transport::release::Release;
 use crate::transport::rpc_client::Calls;
 use crate::transport::shared::lock;
 use crate::transport::stream_client::Streams;
@@ -26,6 +27,7 @@ pub(super) struct Peer {
     pub(super) queue: Queue,
     pub(super) calls: Calls,
     pub(super) streams: Streams,
+    pub(super) release: Mutex<Release>,
     /// Notified when the peer connects to us, which cuts the reconnect back-off short.
     pub(super) alive: Notify,
     /// Monotonic milliseconds plus one; 0 means never.
@@ -51,6 +53,7 @@ impl Peer {
             queue: Queue::new(limits.queue_messages, limits.queue_bytes),
             calls,
             streams: Streams::default(),
+            release: Mutex::default(),
             alive: Notify::new(),
             last_contact: AtomicU64::new(0),
             reported: Mutex::default(),

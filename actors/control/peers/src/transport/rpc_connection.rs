@@ -1,7 +1,6 @@
 //! Task that maintains the outgoing RPC connection to one peer.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use jaco_wire::peer::{Frame, Purpose};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -19,7 +18,7 @@ use crate::transport::shared::Shared;
 pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>, mut requests: Receiver<Outgoing>) {
     let mut backoff = shared.backoff();
     while let Some(first) = requests.recv().await {
-        if !is_request(&first.frame) {
+        if !matches!(first.frame, Frame::Call(_)) {
             // Drop leftover frames of a closed connection.
             continue;
         }
@@ -35,18 +34,12 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>, mut requests: Rece
                 backoff.reset();
             }
         }
-        // The peer may come back in another version.
-        peer.streams.is_multiplexed.store(false, Ordering::Relaxed);
         peer.calls.fail_all(ConnectionState::BackingOff);
         // The queued frames belong to the requests that just failed.
         while requests.try_recv().is_ok() {}
         shared.back_off(&peer, &mut backoff, started.elapsed()).await;
         peer.calls.set_usable();
     }
-}
-
-fn is_request(frame: &Frame) -> bool {
-    matches!(frame, Frame::Call(_) | Frame::OpenStream(_))
 }
 
 /// Sends requests and receives responses until the connection ends.
@@ -72,7 +65,7 @@ async fn send<W: AsyncWrite + Unpin>(
     requests: &mut Receiver<Outgoing>,
 ) -> ConnectionError {
     let is_wanted = |outgoing: &Outgoing| match &outgoing.frame {
-        Frame::Call(request) | Frame::OpenStream(request) => peer.calls.mark_sent(request.id),
+        Frame::Call(request) => peer.calls.mark_sent(request.id),
         _ => true,
     };
     let mut next = Some(first);
@@ -102,14 +95,9 @@ async fn receive<R: AsyncRead + Unpin>(
             Err(error) => return error,
         };
         peer.record_contact(shared.clock.mono());
-        match frame {
-            Frame::Answer { id, outcome } => peer.calls.complete(id, outcome),
-            Frame::Item { id, payload } => {
-                if !peer.calls.item(id, payload) {
-                    return ConnectionError::UnexpectedFrame("an item without credit");
-                }
-            }
-            _ => return ConnectionError::UnexpectedFrame("expected a response"),
-        }
+        let Frame::Answer { id, outcome } = frame else {
+            return ConnectionError::UnexpectedFrame("expected a response");
+        };
+        peer.calls.complete(id, outcome);
     }
 }

@@ -1,13 +1,12 @@
-//! Server side of RPC: runs the calls of one connection, and the streams of a peer older than 0.6.
+//! Server side of RPC: runs the calls of one connection.
 
 use jaco_kit::task;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use jaco_model::NodeId;
-use jaco_wire::peer::{Frame, Method, Outcome, Request, STREAM_ITEM_MAX, STREAM_WINDOW};
+use jaco_wire::peer::{Frame, Method, Outcome, Request};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -24,8 +23,6 @@ const CALL_TIMEOUT_MAX: Duration = Duration::from_hours(1);
 /// Added to the caller's timeout. The server's timeout only matters if the cancellation is lost.
 const TIMEOUT_GRACE: Duration = Duration::from_secs(1);
 
-const WINDOW: usize = STREAM_WINDOW as usize;
-
 /// State shared by the tasks of one connection.
 struct Session {
     shared: Arc<Shared>,
@@ -33,14 +30,8 @@ struct Session {
     outbox: Outbox,
     /// Limits the payload bytes of requests in progress.
     work: Arc<Semaphore>,
-    open: Mutex<BTreeMap<u64, RunningRequest>>,
-}
-
-/// One request in progress; dropping it ends its task.
-struct RunningRequest {
-    _task: task::AbortOnDrop,
-    /// Remaining flow-control credit in items; `None` for a call.
-    credit: Option<Arc<Semaphore>>,
+    /// The tasks of those requests, by id.
+    open: Mutex<BTreeMap<u64, task::AbortOnDrop>>,
 }
 
 /// Aborts all request tasks when the connection ends.
@@ -93,9 +84,7 @@ async fn receive<R: AsyncRead + Unpin>(
         let frame = reader.next().await?;
         session.shared.record_contact(&session.from);
         match frame {
-            Frame::Call(request) => begin(session, request, false).await?,
-            Frame::OpenStream(request) => begin(session, request, true).await?,
-            Frame::Credit { id, items } => session.grant(id, items),
+            Frame::Call(request) => begin(session, request).await?,
             Frame::Cancel { id } => {
                 let cancelled = lock(&session.open).remove(&id);
                 drop(cancelled);
@@ -106,20 +95,16 @@ async fn receive<R: AsyncRead + Unpin>(
 }
 
 /// Starts a task for a request, or rejects the request.
-async fn begin(
-    session: &Arc<Session>,
-    request: Request,
-    is_stream: bool,
-) -> Result<(), ConnectionError> {
+async fn begin(session: &Arc<Session>, request: Request) -> Result<(), ConnectionError> {
     let id = request.id;
     if lock(&session.open).contains_key(&id) {
         return Err(ConnectionError::UnexpectedFrame("a duplicate request id"));
     }
     let rejection = match Method::from_number(request.method) {
         None => Outcome::UnknownMethod,
-        Some(_) if session.is_full(is_stream) => Outcome::TooMany,
+        Some(_) if session.is_full() => Outcome::TooMany,
         Some(method) => {
-            start(session, method, request, is_stream).await;
+            start(session, method, request).await;
             return Ok(());
         }
     };
@@ -128,54 +113,30 @@ async fn begin(
 }
 
 /// Waits for capacity, which applies backpressure to the peer, and spawns the task.
-async fn start(session: &Arc<Session>, method: Method, request: Request, is_stream: bool) {
+async fn start(session: &Arc<Session>, method: Method, request: Request) {
     let Request { id, payload, timeout_ms, .. } = request;
     let weight = u32::try_from(payload.len()).unwrap_or(u32::MAX);
     let weight = weight.min(session.shared.config.limits.call_bytes);
     let capacity = session.work.clone().acquire_many_owned(weight).await;
-    let credit = is_stream.then(|| Arc::new(Semaphore::new(WINDOW)));
     let task_session = session.clone();
-    let task_credit = credit.clone();
     // Hold the lock across the spawn, so that the task cannot remove its entry before it exists.
     let mut open = lock(&session.open);
     let task = session.shared.runtime.spawn(task::isolated("peer-request", async move {
         let session = task_session;
-        let handled = match task_credit {
-            Some(credit) => {
-                // A stream may run indefinitely, so it must not hold capacity.
-                drop(capacity);
-                task::attempt(session.run_stream(id, method, payload, &credit)).await
-            }
-            None => {
-                let handled = task::attempt(session.run_call(method, payload, timeout_ms)).await;
-                drop(capacity);
-                handled
-            }
-        };
+        let handled = task::attempt(session.run_call(method, payload, timeout_ms)).await;
+        drop(capacity);
         // Without an answer, the request would count against the connection's limit for ever.
         let outcome = handled.unwrap_or_else(|panicked| Outcome::Refused(panicked.to_string()));
         session.outbox.push(Frame::Answer { id, outcome }).await;
         let ended = lock(&session.open).remove(&id);
         drop(ended);
     }));
-    open.insert(id, RunningRequest { _task: task::AbortOnDrop::of(&task), credit });
+    open.insert(id, task::AbortOnDrop::of(&task));
 }
 
 impl Session {
-    fn is_full(&self, is_stream: bool) -> bool {
-        let open = lock(&self.open);
-        let limits = &self.shared.config.limits;
-        let streams = || open.values().filter(|request| request.credit.is_some()).count();
-        open.len() >= limits.calls || is_stream && streams() >= limits.streams
-    }
-
-    fn grant(&self, id: u64, items: u32) {
-        let open = lock(&self.open);
-        if let Some(credit) = open.get(&id).and_then(|open| open.credit.as_ref()) {
-            // Never exceed the window, however much credit the peer grants.
-            let capacity = WINDOW.saturating_sub(credit.available_permits());
-            credit.add_permits(usize::try_from(items).unwrap_or(WINDOW).min(capacity));
-        }
+    fn is_full(&self) -> bool {
+        lock(&self.open).len() >= self.shared.config.limits.calls
     }
 
     async fn run_call(&self, method: Method, payload: Vec<u8>, timeout_ms: u64) -> Outcome {
@@ -189,35 +150,6 @@ impl Session {
             Ok(Err(error)) => error.into(),
             // The caller has already timed out.
             Err(_) => Outcome::Refused("the call timed out".into()),
-        }
-    }
-
-    async fn run_stream(
-        &self,
-        id: u64,
-        method: Method,
-        payload: Vec<u8>,
-        credit: &Semaphore,
-    ) -> Outcome {
-        let input = futures_util::stream::empty().boxed();
-        let mut items = self.shared.handler.stream(self.from.clone(), method, payload, input);
-        loop {
-            match credit.acquire().await {
-                Ok(permit) => permit.forget(),
-                Err(_) => return Outcome::Refused("the stream was closed".into()),
-            }
-            match items.next().await {
-                Some(Ok(payload)) if payload.len() > STREAM_ITEM_MAX => {
-                    return Outcome::Refused("an item is too large".into());
-                }
-                Some(Ok(payload)) => {
-                    if !self.outbox.push(Frame::Item { id, payload }).await {
-                        return Outcome::Refused("the connection has ended".into());
-                    }
-                }
-                Some(Err(error)) => return error.into(),
-                None => return Outcome::Done(Vec::new()),
-            }
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use jaco_kit::task;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures_util::StreamExt;
 use jaco_model::NodeId;
@@ -13,7 +13,6 @@ use crate::transport::call_error::CallError;
 use crate::transport::dial::{Connection, DialError, dial};
 use crate::transport::frames::ConnectionError;
 use crate::transport::peer::Peer;
-use crate::transport::rpc_client;
 use crate::transport::shared::Shared;
 use crate::transport::stream::{self, ByteStream, ItemSender};
 
@@ -26,17 +25,11 @@ const HANDSHAKES: usize = 4;
 pub(super) struct Streams {
     handshakes: Semaphore,
     failed_dials: AtomicU64,
-    /// The peer is older than 0.6, and serves streams only on the connection for calls.
-    pub(super) is_multiplexed: AtomicBool,
 }
 
 impl Default for Streams {
     fn default() -> Streams {
-        Streams {
-            handshakes: Semaphore::new(HANDSHAKES),
-            failed_dials: AtomicU64::new(0),
-            is_multiplexed: AtomicBool::new(false),
-        }
+        Streams { handshakes: Semaphore::new(HANDSHAKES), failed_dials: AtomicU64::new(0) }
     }
 }
 
@@ -60,8 +53,7 @@ pub(super) fn open(
         let peer = peer.clone();
         async move {
             let ended = match connect(&shared, &peer).await {
-                Ok(Some(connection)) => run(&shared, connection, request, input, &sender).await,
-                Ok(None) => rpc_client::stream(peer, method, request.payload, &sender).await,
+                Ok(connection) => run(&shared, connection, request, input, &sender).await,
                 Err(error) => Err(error),
             };
             // The reader may be gone.
@@ -73,24 +65,16 @@ pub(super) fn open(
     Ok(output.inspect(move |_| _ = &guards).boxed())
 }
 
-/// Dials the peer. Returns `None` if it has no connections for streams.
-async fn connect(shared: &Shared, peer: &Peer) -> Result<Option<Connection>, CallError> {
+async fn connect(shared: &Shared, peer: &Peer) -> Result<Connection, CallError> {
     let streams = &peer.streams;
     let failed_before = streams.failed_dials.load(Relaxed);
     let _handshake = streams.handshakes.acquire().await;
-    if streams.is_multiplexed.load(Relaxed) {
-        return Ok(None);
-    }
     // Otherwise the streams that wait for a dead peer would time out one after another.
     if streams.failed_dials.load(Relaxed) != failed_before {
         return Err(CallError::Unreachable);
     }
     match dial(shared, peer, Purpose::Stream).await {
-        Ok(connection) => connection.for_stream().map(Some).map_err(|_| CallError::Unreachable),
-        Err(DialError::Refused { why: Refusal::Malformed }) => {
-            streams.is_multiplexed.store(true, Relaxed);
-            Ok(None)
-        }
+        Ok(connection) => connection.for_stream().map_err(|_| CallError::Unreachable),
         Err(DialError::Refused { why: Refusal::TooMany }) => Err(CallError::TooMany),
         Err(_) => {
             streams.failed_dials.fetch_add(1, Relaxed);

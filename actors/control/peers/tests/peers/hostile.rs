@@ -25,7 +25,7 @@ use crate::support::{Node, cluster, cluster_id, eventually, message, node_id, sn
 pub(crate) struct RawConnection(pub(crate) TlsStream<TcpStream>);
 
 impl RawConnection {
-    async fn connect(server: &Node, identity: &Identity) -> RawConnection {
+    pub(crate) async fn connect(server: &Node, identity: &Identity) -> RawConnection {
         let roster = Roster::new(vec![server.entry()]);
         let config = peer_client_config(identity, &roster, &node_id(server.number)).unwrap();
         let socket = TcpStream::connect(server.peers.local_addr()).await.unwrap();
@@ -78,6 +78,7 @@ pub(crate) fn hello(purpose: u32) -> Hello {
         lineage: 0,
         raft_id: 2,
         purpose,
+        level: jaco_model::level::NEWEST,
     }
 }
 
@@ -216,9 +217,8 @@ async fn unknown_methods_and_duplicate_ids_are_rejected() {
         let response = Frame::Answer { id, outcome: Outcome::UnknownMethod };
         assert_eq!(raw.receive().await, Some(response));
     }
-    // No open request has these ids.
+    // No open request has this id.
     raw.send(Frame::Cancel { id: 77 }).await;
-    raw.send(Frame::Credit { id: 78, items: u32::MAX }).await;
     raw.send(call(4, Method::Ping.number())).await;
     let response = Frame::Answer { id: 4, outcome: Outcome::Done(b"x".to_vec()) };
     assert_eq!(raw.receive().await, Some(response));
@@ -228,29 +228,6 @@ async fn unknown_methods_and_duplicate_ids_are_rejected() {
     let handler = nodes[0].handler.clone();
     eventually("the end of the call", || (*handler.dropped.lock().unwrap() == 1).then_some(()))
         .await;
-}
-
-#[tokio::test]
-async fn excess_credit_does_not_enlarge_the_window() {
-    let (_ca, nodes) = cluster(2);
-    let mut raw = RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Calls).await;
-    let method = Method::Logs.number();
-    let request = Request { id: 1, method, payload: b"1000".to_vec(), timeout_ms: 0 };
-    raw.send(Frame::OpenStream(request)).await;
-    for _ in 0..20 {
-        raw.send(Frame::Credit { id: 1, items: u32::MAX }).await;
-    }
-    raw.send(call(2, Method::Ping.number())).await;
-    let mut items = 0;
-    while let Some(frame) = raw.receive().await {
-        match frame {
-            Frame::Item { id: 1, .. } => items += 1,
-            Frame::Answer { id: 2, .. } => break,
-            other => panic!("{other:?}"),
-        }
-    }
-    // Each credit refills at most one window.
-    assert!(items <= 32 * 21, "{items}");
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ mod handshakes;
 mod hostile;
 mod join;
 mod keys;
+mod releases;
 mod rpc;
 mod streams;
 mod support;

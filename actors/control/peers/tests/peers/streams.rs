@@ -1,18 +1,14 @@
-//! Streams on connections of their own, and on the connection for calls with older peers.
+//! Streams on connections of their own.
 
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use jaco_peers::rpc::{Handlers, Raw, StreamCall};
-use jaco_peers::tls::{Roster, RosterEntry, peer_server_config};
 use jaco_peers::transport::{ByteStream, CallError, CallResult, Config, Transport};
-use jaco_wire::peer::{Frame, Hello, Method, Outcome, Purpose, Refusal, Request};
-use tokio::net::TcpListener;
+use jaco_wire::peer::Method;
 use tokio::sync::mpsc;
-use tokio_rustls::TlsAcceptor;
 
-use crate::hostile::{RawConnection, hello};
 use crate::support::{Ca, Node, TIMEOUT, cluster, eventually, node_id, share_roster};
 
 fn number(number: u32) -> CallResult {
@@ -205,76 +201,5 @@ async fn a_stalled_stream_ends_when_either_side_removes_the_other() {
         nodes[remover].peers.set_roster(vec![nodes[remover].entry()]);
         wait_for_ends(&nodes[1], 1).await;
         assert_eq!(items.collect::<Vec<_>>().await.pop(), Some(Err(CallError::Closed)));
-    }
-}
-
-#[tokio::test]
-async fn an_old_caller_gets_its_stream_on_the_connection_for_calls() {
-    let (_ca, nodes) = cluster(2);
-    let mut old = RawConnection::open(&nodes[0], &nodes[1].identity, Purpose::Calls).await;
-    let request = Request { id: 5, method: 6, payload: b"40".to_vec(), timeout_ms: 0 };
-    old.send(Frame::OpenStream(request)).await;
-    for item in 0..40 {
-        let payload = number(item).unwrap();
-        assert_eq!(old.receive().await, Some(Frame::Item { id: 5, payload }));
-        old.send(Frame::Credit { id: 5, items: 1 }).await;
-    }
-    let end = Frame::Answer { id: 5, outcome: Outcome::Done(Vec::new()) };
-    assert_eq!(old.receive().await, Some(end));
-}
-
-#[tokio::test]
-async fn an_old_peer_is_asked_on_the_connection_for_calls() {
-    let ca = Ca::new();
-    let new = Node::start(1, ca.issue(1));
-    let files = ca.issue(2);
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let serials = vec![files.serial.clone()];
-    let old =
-        RosterEntry { node: node_id(2), raft_id: 2, address, key: None, serials, is_current: true };
-    new.peers.set_roster(vec![new.entry(), old]);
-    let tls = peer_server_config(&files.identity(), &Roster::new(vec![new.entry()])).unwrap();
-    tokio::spawn(serve_as_0_5(listener, tls));
-    for _ in 0..3 {
-        let items: Vec<_> = new.count(2, Method::Logs, 0).collect().await;
-        assert_eq!(items, (0..100).map(number).collect::<Vec<_>>());
-    }
-    let unknown: Vec<_> = new.count(2, Method::ReadChunks, 0).collect().await;
-    assert_eq!(unknown, [Err(CallError::UnknownMethod)]);
-    assert_eq!(new.peers.counters().failed_dials, 1, "the rejection is remembered");
-}
-
-/// Knows no connections for streams, and sends 100 lines of logs as far as it has credit.
-async fn serve_as_0_5(listener: TcpListener, tls: Arc<rustls::ServerConfig>) {
-    let mut raw = loop {
-        let (socket, _) = listener.accept().await.unwrap();
-        let accepted = TlsAcceptor::from(tls.clone()).accept(socket).await.unwrap();
-        let mut raw = RawConnection(accepted.into());
-        if let Some(Frame::Hello(Hello { purpose: 2, .. })) = raw.receive().await {
-            break raw;
-        }
-        let reason = Refusal::Malformed.number();
-        raw.send(Frame::Refused { reason, epoch: 1, protocol: 1 }).await;
-    };
-    raw.send(Frame::Hello(hello(2))).await;
-    while let Some(frame) = raw.receive().await {
-        let Frame::OpenStream(Request { id, method, .. }) = frame else { continue };
-        if method != 6 {
-            raw.send(Frame::Answer { id, outcome: Outcome::UnknownMethod }).await;
-            continue;
-        }
-        let mut credit = 32;
-        for item in 0..100 {
-            while credit == 0 {
-                let Frame::Credit { id: of, items } = raw.receive().await.unwrap() else {
-                    continue;
-                };
-                credit += if of == id { items } else { 0 };
-            }
-            credit -= 1;
-            raw.send(Frame::Item { id, payload: number(item).unwrap() }).await;
-        }
-        raw.send(Frame::Answer { id, outcome: Outcome::Done(Vec::new()) }).await;
     }
 }

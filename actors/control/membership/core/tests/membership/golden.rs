@@ -13,7 +13,7 @@
 //! | `found NODE …` | the lookups end; these names lead from port 1 to port 4 |
 //! | `standing NODE WORD` | a reply of the join API: `member`, `removed`, `unknown` or `silent` |
 //! | `certificate FROM TO` | the transport uses a certificate for these days |
-//! | `named SERIAL HAS WANTS` | it uses one for days 0 to 90, with these lists of names |
+//! | `named HAS WANTS` | it uses one for days 0 to 90, with these lists of names |
 //! | `lineage EPOCH` | the transport belongs to a lineage of this epoch |
 //! | `report NODE FROM EPOCH …` | the node `FROM` responds for `NODE`, rescued into these epochs |
 //! | `unreported NODE` | the request for a lineage fails |
@@ -109,12 +109,11 @@ fn inputs(words: &[&str]) -> Vec<Input> {
         ["certificate", from, to] => {
             Input::CertificateChanged(Certificate::unnamed(day(from)..=day(to)))
         }
-        ["named", serial, names, wanted] => {
+        ["named", names, wanted] => {
             let set =
                 |list: &str| list.split(',').filter(|item| *item != "-").map(Into::into).collect();
             Input::CertificateChanged(Certificate {
                 validity: day("0")..=day("90"),
-                serial: (*serial).to_owned(),
                 issuer: None,
                 names: set(names),
                 wanted_names: set(wanted),
@@ -165,8 +164,7 @@ pub(crate) fn describe(effect: &Effect) -> String {
         Effect::AllowCampaign => "allow a campaign".to_owned(),
         Effect::Yield { epoch, .. } => format!("yield to epoch {epoch}"),
         Effect::Leave { confirmations } => format!("leave after {confirmations} confirmations"),
-        Effect::Renew { leader, with_names: true, .. } => format!("renew through {leader}"),
-        Effect::Renew { leader, .. } => format!("renew through {leader} without names"),
+        Effect::Renew { leader, .. } => format!("renew through {leader}"),
         Effect::ConfirmRekey(rekey) => format!("confirm the rekey {rekey}"),
         Effect::Log(notice) => format!("log {notice:?}"),
     }

@@ -52,8 +52,6 @@ fn view(applied_index: u64, words: &[&str], has_caught_up: bool, leader: Option<
         node.facts.api_address = api_address;
         node.serials = vec![format!("{id}{id}")];
         node.key = key;
-        // The node `o` runs an old version.
-        node.facts.version = if id.as_str() == "o" { "v0.5.0" } else { "v0.6.0" }.to_owned();
         state.nodes.insert(id, Arc::new(node));
     }
     View { me: "a".into(), state: Arc::new(state), has_caught_up, leader: leader.map(Into::into) }

@@ -6,7 +6,7 @@ use jaco_membership_core::names::certificate_names;
 use jaco_membership_core::{Life, View, admission};
 use jaco_model::command::Command;
 use jaco_model::entity::{JoinToken, JoinTokenUse, Leaving, Node, NodeStatus};
-use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -102,7 +102,7 @@ fn joiner(name: &str, address: &str) -> AdmitRequest {
         api_address: String::new(),
         version: "v0".to_owned(),
         now_ms: 1_000_000,
-        level: State::default().feature_level() + LEVEL_OFFSET,
+        level: level::FLOOR + LEVEL_OFFSET,
     }
 }
 
@@ -116,13 +116,13 @@ fn the_leader_connects_to_a_joiner_that_listens_and_has_a_usable_token() {
         parent: None,
         used: None,
     };
-    let older = joiner("x", "x:1");
-    let newer = AdmitRequest { greeting: Some("hello".to_owned()), ..joiner("x", "x:1") };
-    assert_eq!(admission::expected_greeting(&newer, &token, WallMs(5)), Some("hello"));
-    assert_eq!(admission::expected_greeting(&older, &token, WallMs(5)), None);
-    assert_eq!(admission::expected_greeting(&newer, &token, WallMs(6)), None);
+    let running = joiner("x", "x:1");
+    let listening = AdmitRequest { greeting: Some("hello".to_owned()), ..joiner("x", "x:1") };
+    assert_eq!(admission::expected_greeting(&listening, &token, WallMs(5)), Some("hello"));
+    assert_eq!(admission::expected_greeting(&running, &token, WallMs(5)), None);
+    assert_eq!(admission::expected_greeting(&listening, &token, WallMs(6)), None);
     token.used = Some(JoinTokenUse { at: WallMs(2), key_digest: String::new(), node: "x".into() });
-    assert_eq!(admission::expected_greeting(&newer, &token, WallMs(5)), None);
+    assert_eq!(admission::expected_greeting(&listening, &token, WallMs(5)), None);
 }
 
 #[test]
@@ -136,7 +136,8 @@ fn a_joiner_needs_a_close_clock_the_feature_level_and_a_host_name() {
         assert_eq!(check(AdmitRequest { now_ms, ..good() }), Some(ErrorCode::ClockSkew));
     }
     let old = AdmitRequest { level: good().level - 1, ..good() };
-    assert_eq!(check(old), Some(ErrorCode::VersionSkew));
+    let refusal = admission::check_request(&old, &State::default(), WallMs(1_000_000), "v1");
+    assert_eq!(refusal, Err(level::too_old("the new node", "v0")));
     for name in ["a", "node-1", "0x"] {
         assert_eq!(check(joiner(name, "")), None, "{name}");
     }
