@@ -13,7 +13,7 @@ use jaco_inspect::{
     OwnDirectories, ReadLogs, RecallUsage, SearchLog, TakeInventory, VolumeNames,
 };
 use jaco_kit::Clock;
-use jaco_membership::calls::{Admit, DescribeLog, Renew};
+use jaco_membership::calls::{Admit, DescribeLog};
 use jaco_model::{Fault, InstanceId, NodeId, WallMs};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
 use jaco_runtime::{DriverHandle, LogStore};
@@ -43,9 +43,6 @@ pub(crate) fn table(
     table.on_hub(async |hub, _, call: Admit| jaco_membership::admit(hub, call).await);
     table.on_hub(jaco_membership::readmit);
     table.on_hub(jaco_membership::renew);
-    table.on_hub(async |hub, from, call: Renew| {
-        jaco_membership::renew(hub, from, call.into()).await
-    });
     table.on_hub(jaco_membership::list_members);
     table.on_hub(jaco_membership::connect_back);
     table.on_hub(async |hub, _, DescribeLog {}| hub.describe_log().await);

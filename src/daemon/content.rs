@@ -113,7 +113,8 @@ impl jaco_cluster_backup::Member for ClusterHandle {
             &*self.channels.membership.borrow(),
             Membership::Member { node, leader: Some(leader) } if node == leader
         );
-        if is_leader { self.channels.cluster_time(self.clock) } else { None }
+        let is_waiting = self.channels.health.borrow().floor_wait.is_some();
+        if is_leader && !is_waiting { self.channels.cluster_time(self.clock) } else { None }
     }
 }
 

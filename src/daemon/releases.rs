@@ -6,15 +6,19 @@
 
 use super::boot::initial_state;
 use futures_util::future::BoxFuture;
-use jaco_kit_core::{Core, Now};
+use jaco_kit_core::{Core, Now, Wall};
+use jaco_liveness_core::Heartbeat;
+use jaco_model::command::Envelope;
 use jaco_model::{ContentId, Fault, NodeId, level};
 use jaco_peers::NodeFiles;
 use jaco_raft::{HostDisk, Loaded, Store};
 use jaco_raft_core::eraftpb::EntryType;
-use jaco_raft_core::{Config, Effect, Input, RaftCore};
+use jaco_raft_core::{Committed, Config, Effect, Input, Members, Payload, RaftCore, Role, Status};
 use jaco_state::State;
 use jaco_wire::decode_snapshot;
-use jaco_wiring::{EffectRouter, Io, LocalMember, RouterInit, Step, decode, encode, encode_state};
+use jaco_wiring::{
+    CallId, Delivery, EffectRouter, Io, LocalMember, RouterInit, Step, decode, encode, encode_state,
+};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -170,6 +174,90 @@ fn every_member_has_the_state_that_it_had() {
     }
 }
 
+/// The leader of a stored cluster, whose proposals are committed at once.
+struct Leader {
+    router: EffectRouter,
+    now: Now,
+}
+
+impl Leader {
+    fn elect(state: State) -> Leader {
+        let node = state.nodes.values().next().unwrap();
+        let me = LocalMember { node: node.id.clone(), raft_id: node.raft_id };
+        let status = Status { role: Role::Leader, leader: Some(me.raft_id), term: 1 };
+        let now = Now { wall: Wall(state.cluster_time().0), ..Now::default() };
+        let start = RouterInit {
+            term: 1,
+            members: Members::default(),
+            last_index: state.applied_index,
+            state,
+            is_only_voter: true,
+            session: 1,
+            clock: jaco_wiring::ClockSettings::default(),
+        };
+        let mut router = EffectRouter::new(now, me, start);
+        router.from_raft(now, Effect::RoleChanged(status));
+        Leader { router, now }
+    }
+
+    /// Lets a member announce its key and this version, as its new daemon does.
+    fn upgrade(&mut self, id: &NodeId) {
+        let node = self.router.state().nodes[id].clone();
+        let key = node.key.clone().unwrap_or_else(|| format!("{:064x}", node.raft_id));
+        let heartbeat = Heartbeat { key: Some(key), ..Heartbeat::default() };
+        self.router.heartbeat_received(self.now, id, &heartbeat);
+        let mut facts = Box::new(node.facts.clone());
+        jaco_release::VERSION.clone_into(&mut facts.version);
+        let report = jaco_model::command::Command::ReportNode {
+            node: id.clone(),
+            status: node.status,
+            facts,
+        };
+        let envelope = Envelope::offline(self.router.state().cluster_time(), report);
+        let steps = self.router.submit(self.now, CallId(node.raft_id), &envelope);
+        self.commit(steps);
+        let steps = self.router.wake(self.now);
+        self.commit(steps);
+    }
+
+    fn commit(&mut self, steps: Vec<Step>) {
+        for step in steps {
+            if let Step::Deliver(delivery) = step
+                && let Delivery::Raft(Input::Propose { op, data }) = *delivery
+            {
+                let index = self.router.state().applied_index + 1;
+                let payload = Payload::Command(data);
+                let entry = Committed { index, term: 1, op: Some(op), payload };
+                self.router.from_raft(self.now, Effect::Apply(vec![entry]));
+            }
+        }
+    }
+}
+
+#[test]
+fn every_cluster_is_raised_to_the_floor_with_its_last_upgrade() {
+    for (release, home) in members() {
+        let stored = replay(release, open(&home));
+        let hashes = spec_hashes(&stored);
+        if stored.is_below_floor() {
+            let preview = jaco_state::preview_floor(&stored);
+            preview.check().unwrap();
+            assert_eq!((preview.feature_level(), &spec_hashes(&preview)), (level::FLOOR, &hashes));
+        }
+        let mut leader = Leader::elect(stored.clone());
+        for node in stored.nodes.keys() {
+            assert_eq!(leader.router.state().feature_level(), release.level);
+            leader.upgrade(node);
+        }
+        let raised = leader.router.state();
+        raised.check().unwrap();
+        assert_eq!(raised.feature_level(), level::FLOOR, "{}", release.commit);
+        assert_eq!(spec_hashes(raised), hashes, "the raise would replace containers");
+        assert!(raised.instances.keys().eq(stored.instances.keys()));
+        assert!(raised.nodes.values().all(|node| node.key.is_some()));
+    }
+}
+
 #[test]
 fn every_member_knows_itself_and_the_others() {
     for (_, home) in members() {
@@ -182,7 +270,7 @@ fn every_member_knows_itself_and_the_others() {
     }
 }
 
-/// In a mixed cluster, members on an earlier release must be able to read all new data.
+/// Members of the last release read what this version writes, and a replay needs the same hashes.
 #[test]
 fn entries_and_snapshots_are_written_as_they_were() {
     for (release, home) in members() {
@@ -227,7 +315,7 @@ impl jaco_content::Cluster for Alone {
 
 #[tokio::test]
 async fn every_member_opens_its_content_store() {
-    for (release, home) in members().filter(|(release, _)| release.level >= level::COMPOSE) {
+    for (release, home) in members().filter(|(release, _)| release.level > FIRST.level) {
         let alone = Alone(watch::Sender::new(Arc::new(replay(release, open(&home)))));
         let store = jaco_content::Store::new(alone, home.path(), home.path());
         let mut all = Vec::new();

@@ -161,10 +161,8 @@ impl SocketStore {
 
     /// Returns a socket's name in the store. Colons are replaced, because they separate the names.
     ///
-    /// Versions up to 0.5.0 remove a socket from the store only if its name makes it a listener of
-    /// the proxy at an address that is not configured. After a downgrade, any other name would
-    /// leave the port taken and unserved. So TCP is `https` and UDP is `http`, and at the HTTP
-    /// addresses the two are swapped.
+    /// TCP is `https` and UDP is `http`, and at the HTTP addresses the two are swapped. The daemons
+    /// of all releases have stored their sockets under these names.
     fn name(&self, (protocol, address): Key) -> String {
         let is_http = (protocol == Protocol::Tcp) == self.http.contains(&address);
         format!("{}@{address}", if is_http { "http" } else { "https" }).replace(':', "_")

@@ -5,6 +5,7 @@ use crate::sd_notify;
 use jaco_kit::task;
 use jaco_liveness_core::health::{Check, Outcome};
 use jaco_model::entity::Defect;
+use jaco_model::level::FloorWait;
 use jaco_raft::{Disk, HostDisk};
 use jaco_wiring::HealthStatus;
 use std::io::{self, ErrorKind};
@@ -101,8 +102,12 @@ impl Inner {
         for defect in before.defects.keys().filter(|old| !status.defects.contains_key(old)) {
             tracing::info!(condition = defect.as_str(), "a defect of this node has ended");
         }
+        if status.floor_wait != before.floor_wait {
+            log_floor_wait(status.floor_wait.as_ref());
+        }
         let first = status.defects.first_key_value();
         let text = first.map(|(defect, cause)| defect.fault(&host, cause).message);
+        let text = text.or(status.floor_wait.map(|wait| wait.fault.message));
         sd_notify::status(&text.unwrap_or_default());
         if status.stall.is_some() {
             // Nothing will be applied here for now. Dropping the senders makes the callers report an
@@ -110,6 +115,16 @@ impl Inner {
             self.pending_commands.clear();
             self.pending_reads.clear();
         }
+    }
+}
+
+fn log_floor_wait(wait: Option<&FloorWait>) {
+    match wait {
+        Some(FloorWait { fault, .. }) => {
+            let hint = fault.detail("hint");
+            tracing::warn!(%fault, hint, "the cluster accepts no changes yet");
+        }
+        None => tracing::info!("the cluster has been raised, and accepts changes"),
     }
 }
 

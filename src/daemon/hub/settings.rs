@@ -3,7 +3,6 @@
 use super::Hub;
 use crate::acme_setup::AcmeSetup;
 use jaco_content::Store;
-use jaco_model::level;
 use jaco_state::{AcmeSettings, State};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +16,8 @@ impl Hub {
         let channels = self.inner.borrow().channels.clone();
         let mut states = channels.state.subscribe();
         let mut applied = None;
-        let is_live = |state: &Arc<State>| state.feature_level() >= level::SECRET_SETTINGS;
-        while states.wait_for(is_live).await.is_ok() {
+        let is_published = |state: &Arc<State>| state.cluster.is_some();
+        while states.wait_for(is_published).await.is_ok() {
             let state = states.borrow_and_update().clone();
             let before = channels.secret_settings.borrow().clone();
             let host = jaco_state::host_of(&state, &self.node_id());

@@ -107,7 +107,7 @@ impl StatusChannels {
         let paths = mesh.paths.iter().map(|path| (path.node.clone(), mesh_path(path.condition)));
         let paths = paths.collect();
         let ages = nodes.into_iter().filter_map(last_contact).collect();
-        let HealthStatus { defects: own_defects, stall, is_stale, .. } =
+        let HealthStatus { defects: own_defects, stall, is_stale, floor_wait, .. } =
             self.health.borrow().clone();
         let missing_address = *self.missing_address.borrow();
         let unplugged = self.unplugged.borrow().clone();
@@ -118,6 +118,7 @@ impl StatusChannels {
             own_defects,
             stall,
             is_stale,
+            floor_wait,
             missing_address,
             unplugged,
         }

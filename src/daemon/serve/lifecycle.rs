@@ -136,12 +136,17 @@ impl Daemon {
         let hub = member.hub.clone();
         let requests = self.requests.clone();
         let mut membership = self.channels.membership.subscribe();
+        let mut health = self.channels.health.subscribe();
         task::spawn_local(task::essential(Branch::Control, "cluster-ca", async move {
             let is_leader = |membership: &Membership| match membership {
                 Membership::Member { node, leader } => leader.as_ref() == Some(node),
                 _ => false,
             };
             if membership.wait_for(is_leader).await.is_err() || hub.state().nodes.len() != 1 {
+                return;
+            }
+            // Below the floor, the log takes no certificate.
+            if health.wait_for(|health| health.floor_wait.is_none()).await.is_err() {
                 return;
             }
             match create_cluster_ca(&hub).await {

@@ -9,7 +9,7 @@ use jaco_api::Membership;
 use jaco_kit::task;
 use jaco_membership::{Cluster, system_envelope};
 use jaco_model::command::{Command, DaemonEnd, DaemonRestart};
-use jaco_model::{Fault, NodeId, WallMs, level};
+use jaco_model::{Fault, NodeId, WallMs};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -67,8 +67,5 @@ async fn node_with_leader(membership: &mut watch::Receiver<Membership>) -> Optio
 }
 
 async fn propose(hub: &Hub, node: NodeId, restart: DaemonRestart) -> Result<(), Fault> {
-    if hub.state().feature_level() < level::RESTART_EVENTS {
-        return Ok(());
-    }
     hub.propose(&system_envelope(Command::ReportRestart { node, restart })?).await.map(drop)
 }

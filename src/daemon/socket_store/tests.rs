@@ -44,7 +44,7 @@ fn unbound() -> io::Result<Socket> {
 }
 
 #[test]
-fn only_the_proxy_has_names_that_earlier_versions_keep() {
+fn sockets_have_the_names_under_which_earlier_daemons_have_stored_them() {
     let (store, _) = start(&["0.0.0.0:80".parse().unwrap()], Vec::new());
     for (address, tcp, udp) in [
         ("0.0.0.0:80", "http@0.0.0.0_80", "https@0.0.0.0_80"),

@@ -27,9 +27,9 @@ impl Member {
         let traces = ChangeTraces::new(&Tracer::new(1.0, 7), &"n1".into());
         let mut member = Member { traces, state: State::default(), now: Mono(0) };
         let mut node = fixtures::node("n1", "node-1", 1);
-        node.facts.version = level::first_version(level::JOBS);
+        node.facts.version = level::first_version(level::NEWEST);
         member.apply(fixtures::init("c1", node, None), None);
-        member.apply(Command::raise_level(level::JOBS), None);
+        member.apply(Command::raise_level(level::NEWEST), None);
         member.apply(shop(), Some(1));
         member
     }

@@ -48,14 +48,8 @@ impl SharedUsage {
         self,
         state: Arc<State>,
         now: WallMs,
-        mut request: ExcerptRequest,
+        request: ExcerptRequest,
     ) -> Result<Excerpt, Fault> {
-        // A release before 0.9 sends only the names.
-        for name in &request.deployments {
-            if let Some(time) = state.first_applied_at(name) {
-                request.first_applied_at.entry(name.clone()).or_insert(time);
-            }
-        }
         let Ok(mut files) = tokio::time::timeout(LOCK_TIMEOUT, self.0.lock_owned()).await else {
             return Err(Fault::new(ErrorCode::TooManyRequests, "its files of samples are busy"));
         };

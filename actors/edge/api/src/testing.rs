@@ -67,6 +67,7 @@ pub(crate) struct TestDaemon {
     /// The reason why this daemon applies no entries.
     pub(crate) stall: Mutex<Option<Fault>>,
     pub(crate) is_stale: Mutex<bool>,
+    pub(crate) floor_wait: Mutex<Option<level::FloorWait>>,
     pub(crate) missing_address: Mutex<Option<IpAddr>>,
     pub(crate) unplugged: Mutex<Option<String>>,
     /// The backups in every target, by the path of their repository.
@@ -124,6 +125,7 @@ impl TestDaemon {
             suspects: Mutex::default(),
             stall: Mutex::default(),
             is_stale: Mutex::default(),
+            floor_wait: Mutex::default(),
             missing_address: Mutex::default(),
             unplugged: Mutex::default(),
             backups: Mutex::default(),
@@ -409,6 +411,7 @@ impl Backend for TestDaemon {
             suspects,
             stall: self.stall.lock().unwrap().clone(),
             is_stale: *self.is_stale.lock().unwrap(),
+            floor_wait: self.floor_wait.lock().unwrap().clone(),
             missing_address: *self.missing_address.lock().unwrap(),
             unplugged: self.unplugged.lock().unwrap().clone(),
             ..Default::default()

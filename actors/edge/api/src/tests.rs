@@ -5,6 +5,7 @@ mod data;
 mod defects;
 mod deploy;
 mod every_endpoint;
+mod floor;
 mod follows;
 mod jobs;
 mod observe;

@@ -19,7 +19,7 @@ pub(crate) struct AcmeState {
     last_sent: Option<Arc<State>>,
     /// The raft term in which this member leads.
     term: Option<u64>,
-    /// The term in which the core may order; `None` also while the cluster is paused.
+    /// The term in which the core may order; `None` also while the cluster is paused or below the floor.
     orders_in: Option<u64>,
     /// The index up to which each peer serves the tokens, from its last heartbeat.
     pub(crate) applied: BTreeMap<NodeId, u64>,
@@ -46,7 +46,8 @@ impl EffectRouter {
     }
 
     pub(crate) fn send_acme_leadership(&mut self) -> Option<Step> {
-        let term = if self.state.is_paused() { None } else { self.certificates.term };
+        let is_halted = self.state.is_paused() || self.state.is_below_floor();
+        let term = if is_halted { None } else { self.certificates.term };
         let has_changed = std::mem::replace(&mut self.certificates.orders_in, term) != term;
         has_changed.then(|| deliver(Delivery::Acme(Input::Leadership(term))))
     }

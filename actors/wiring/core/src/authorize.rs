@@ -10,7 +10,7 @@ use jaco_model::{ErrorCode, Fault, NodeId};
 pub(crate) const SYSTEM: &str = "system";
 
 /// The identity of users on a node's unix socket.
-const LOCAL: &str = "local";
+pub(crate) const LOCAL: &str = "local";
 
 /// Checks that `from` may forward this command.
 pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {

@@ -5,6 +5,7 @@
 //! for the network cores alone. That state is committed, but not stored here, so nothing that must
 //! survive a restart may follow from it: no container, vote or acknowledgement.
 
+use crate::floor::at_floor;
 use crate::router::EffectRouter;
 use crate::step::{Delivery, Io, Step};
 use jaco_kit_core::{Mono, Now};
@@ -59,8 +60,8 @@ impl EffectRouter {
         let Some(state) = state.filter(|state| state.applied_index > known) else {
             return Vec::new();
         };
-        self.borrowed.state = Some(state);
-        let own = Arc::new(self.state.clone());
+        self.borrowed.state = Some(at_floor(&state));
+        let own = at_floor(&self.state);
         let mut steps = self.send_network_state(&own, &[Event::ClusterChanged]);
         // A stalled leader does not know that it was replaced, and would go on with the orders.
         steps.retain(|step| !is_for_acme(step));

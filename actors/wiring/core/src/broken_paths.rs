@@ -7,9 +7,9 @@ use crate::step::{Delivery, Step};
 use jaco_kit_core::{Mono, Now};
 use jaco_liveness_core::Heartbeat;
 use jaco_liveness_core::health::PathJudge;
+use jaco_model::NodeId;
 use jaco_model::command::Command;
 use jaco_model::entity::Node;
-use jaco_model::{NodeId, level};
 use jaco_queries::{avoided_nodes, broken_paths, ends_to_avoid, has_better_leader};
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ impl EffectRouter {
     /// On the leader, proposes the paths that have broken or work again.
     pub(crate) fn judge_paths(&mut self, now: Now) -> Vec<Step> {
         let state = &self.state;
-        if !self.leads || !self.has_caught_up() || state.feature_level() < level::BROKEN_PATHS {
+        if !self.leads || !self.has_caught_up() {
             self.health.paths.judge = PathJudge::default();
             return Vec::new();
         }

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | at most ten minutes | slew by 10 % until the offset is gone |
 //! | further ahead | step forward |
-//! | further behind | step back with `SetClockBack`; slew if the feature level lacks that command |
+//! | further behind | step back with `SetClockBack` |
 //!
 //! A clock votes only after it has been stable for a while (see [`ClockSettings`]). Shortly after
 //! startup, clocks without a vote may also move time forward, because nothing else shows how long
@@ -20,7 +20,7 @@ use crate::step::Step;
 use jaco_kit_core::{Mono, Now, Wall};
 use jaco_liveness_core::ClockReading;
 use jaco_model::command::Command;
-use jaco_model::{NodeId, WallMs, level};
+use jaco_model::{NodeId, WallMs};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ const READING_MAX_AGE: Duration = Duration::from_secs(5);
 /// milliseconds.
 const DOWNTIME_MIN_MS: i64 = 10_000;
 
-/// A new leader waits this long for the other voters' clocks. The first release sends none.
+/// A new leader waits this long for the other voters' clocks.
 const READINGS_WAIT: Duration = Duration::from_secs(3);
 
 /// The time for which a wall clock must run without a jump before it has a vote.
@@ -158,19 +158,19 @@ impl ClusterClock {
     }
 
     /// Observes the timestamp in the state, which another leader may have written.
-    pub(crate) fn observe_stamp(&mut self, now: Now, stamp: WallMs, may_go_back: bool) {
+    pub(crate) fn observe_stamp(&mut self, now: Now, stamp: WallMs) {
         let stamp = signed(stamp.0);
         let went_back = stamp < std::mem::replace(&mut self.stamp, stamp);
         let ahead = stamp - self.time_at(now.mono);
         // Ignore a timestamp far ahead of the agreed time; the leader will set it back.
-        let is_wrong = may_go_back && self.is_agreed && ahead > STEP_THRESHOLD_MS;
+        let is_wrong = self.is_agreed && ahead > STEP_THRESHOLD_MS;
         if (ahead > 0 && !is_wrong) || (went_back && ahead < -STEP_THRESHOLD_MS) {
             self.time += ahead;
         }
     }
 
     /// Steps or slews cluster time towards the voters' clocks.
-    fn correct(&mut self, now: Now, me: &NodeId, voters: &[&NodeId], may_go_back: bool) {
+    fn correct(&mut self, now: Now, me: &NodeId, voters: &[&NodeId]) {
         let time = self.time_at(now.mono);
         let difference = |node: &&NodeId| {
             let (at, reading) = if *node == me {
@@ -198,11 +198,7 @@ impl ClusterClock {
         let step = match offset {
             // Just after startup, skip the downtime without waiting for clocks to gain a vote.
             _ if is_new && any > 0 => any,
-            offset
-                if offset > STEP_THRESHOLD_MS || (offset < -STEP_THRESHOLD_MS && may_go_back) =>
-            {
-                offset
-            }
+            offset if offset.abs() > STEP_THRESHOLD_MS => offset,
             _ => 0,
         };
         if step != 0 || now.mono.since(self.at) >= CORRECT_EVERY {
@@ -263,21 +259,16 @@ impl EffectRouter {
 
     /// Observes the state's timestamp after the state has changed.
     pub(crate) fn update_cluster_clock(&mut self, now: Now) {
-        self.clock.observe_stamp(now, self.state.cluster_time(), self.may_set_back());
-    }
-
-    fn may_set_back(&self) -> bool {
-        self.state.feature_level() >= level::CLOCK_STEPS_BACK
+        self.clock.observe_stamp(now, self.state.cluster_time());
     }
 
     /// Corrects cluster time. The leader proposes `SetClockBack` if the state's time is far ahead.
     pub(crate) fn correct_clock(&mut self, now: Now) -> Vec<Step> {
         let voters: Vec<&NodeId> = self.voters.iter().collect();
-        let may_set_back = self.may_set_back();
-        self.clock.correct(now, &self.me.node, &voters, may_set_back);
+        self.clock.correct(now, &self.me.node, &voters);
         let to = self.clock.read(now.mono);
         let is_ahead = signed(self.state.cluster_time().0) - signed(to.0) > STEP_THRESHOLD_MS;
-        let is_wrong = may_set_back && self.clock.is_agreed && is_ahead;
+        let is_wrong = self.clock.is_agreed && is_ahead;
         if !is_wrong || !self.leads || !self.has_caught_up() || self.is_setting_back {
             return Vec::new();
         }

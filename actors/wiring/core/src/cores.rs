@@ -1,5 +1,6 @@
 //! The list of cores, and the inputs that follow from a new state or a change of leadership.
 
+use crate::floor::at_floor;
 use crate::router::{EffectRouter, deliver};
 use crate::step::Step;
 use jaco_kit_core::{Core, Now, Queued};
@@ -67,6 +68,9 @@ cores! {
 impl EffectRouter {
     /// Sends a new state to the cores.
     pub(crate) fn send_state(&mut self, state: &Arc<State>, events: &[Event]) -> Vec<Step> {
+        if self.state.is_below_floor() {
+            return self.send_state_to_node(state, events);
+        }
         let dirty = dirty(events);
         let always = [
             Delivery::Scheduler(jaco_scheduler::Input::StateChanged {
@@ -85,10 +89,18 @@ impl EffectRouter {
             .collect()
     }
 
+    /// Sends a state only to the cores that keep this node's containers running and reachable.
+    fn send_state_to_node(&mut self, state: &Arc<State>, events: &[Event]) -> Vec<Step> {
+        let mut steps = vec![deliver(self.runtime_state(state))];
+        steps.extend(self.send_network_state(state, events));
+        steps.extend(self.send_entry_state(state, events));
+        steps
+    }
+
     /// Makes the runtime of a removed node stop all containers, whatever is applied afterwards.
     pub fn stop_all_instances(&mut self) -> Step {
         self.is_removed = true;
-        deliver(self.runtime_state(&Arc::new(self.state.clone())))
+        deliver(self.runtime_state(&at_floor(&self.state)))
     }
 
     fn runtime_state(&self, state: &Arc<State>) -> Delivery {

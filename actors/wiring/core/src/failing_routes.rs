@@ -6,16 +6,12 @@ use crate::step::Step;
 use jaco_kit_core::Now;
 use jaco_model::command::Command;
 use jaco_model::entity::{FailingRoutes, NodeStatus};
-use jaco_model::level;
 
 impl EffectRouter {
     /// Proposes the findings unless the state has them. The next call repeats a lost proposal.
     pub fn routes_judged(&mut self, now: Now, failing: FailingRoutes) -> Vec<Step> {
         let Some(node) = self.state.nodes.get(&self.me.node) else { return Vec::new() };
-        if self.state.feature_level() < level::FAILING_ROUTES
-            || node.status == NodeStatus::Down
-            || node.failing_routes == failing
-        {
+        if node.status == NodeStatus::Down || node.failing_routes == failing {
             return Vec::new();
         }
         let command = Command::ReportRoutes { node: node.id.clone(), failing };

@@ -12,7 +12,8 @@ use jaco_liveness_core::Heartbeat;
 use jaco_liveness_core::health::{Check, Cluster, Judge, Outcome, OwnHealth};
 use jaco_model::command::Command;
 use jaco_model::entity::{Defect, Defects, Desired, InstanceState, Node, NodeStatus};
-use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_model::level::FloorWait;
+use jaco_model::{ErrorCode, Fault, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -38,6 +39,8 @@ pub struct HealthStatus {
     pub is_stale: bool,
     /// The service manager should replace this process.
     pub needs_restart: bool,
+    /// Set while the cluster is below the floor. It then accepts almost no changes.
+    pub floor_wait: Option<FloorWait>,
 }
 
 /// The router's part of the judgement.
@@ -173,13 +176,23 @@ impl EffectRouter {
         })
     }
 
+    /// Publishes a change of the wait for the floor, without the delay of [`Self::watch_health`].
+    pub(crate) fn publish_floor_wait(&mut self) -> Vec<Step> {
+        if self.floor_wait() == self.health.status.floor_wait {
+            return Vec::new();
+        }
+        self.publish_health()
+    }
+
     /// Publishes this node's status if it has changed.
     fn publish_health(&mut self) -> Vec<Step> {
         let defects = self.health.own.defects();
         // A process that has never caught up may be receiving a large snapshot.
         let needs_restart = self.health.own.needs_restart() && self.catch_up == CatchUp::Done;
         let is_stale = self.health.is_stale;
-        let status = HealthStatus { stall: self.stall(&defects), defects, is_stale, needs_restart };
+        let stall = self.stall(&defects);
+        let floor_wait = self.floor_wait();
+        let status = HealthStatus { defects, stall, is_stale, needs_restart, floor_wait };
         if status == self.health.status {
             return Vec::new();
         }
@@ -210,7 +223,7 @@ impl EffectRouter {
 
     /// On the leader, proposes the defects that have begun or ended.
     fn judge_nodes(&mut self, now: Now) -> Vec<Step> {
-        if !self.leads || !self.has_caught_up() || self.state.feature_level() < level::DEFECTS {
+        if !self.leads || !self.has_caught_up() {
             self.health.judge = Judge::default();
             return Vec::new();
         }

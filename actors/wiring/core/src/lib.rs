@@ -21,6 +21,7 @@ mod cluster_time;
 mod divergence;
 mod entry_core;
 mod failing_routes;
+mod floor;
 mod follow;
 mod health;
 mod heartbeat;

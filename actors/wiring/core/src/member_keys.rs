@@ -25,7 +25,7 @@ impl EffectRouter {
         self.keys.get(&self.me.node).cloned()
     }
 
-    /// Records the key in a heartbeat. A version that sends none may replace its key at any time.
+    /// Records the key in a heartbeat, which has none once the sender's state lists it.
     pub(crate) fn observe_key(&mut self, from: &NodeId, key: Option<&str>) {
         match key.filter(|key| key.len() == KEY_DIGITS) {
             Some(key) => self.keys.insert(from.clone(), key.to_owned()),
@@ -36,13 +36,16 @@ impl EffectRouter {
     /// On the leader, returns the raise that starts the listing of keys, with the keys added.
     ///
     /// # Errors
-    /// If a key is missing. The raise must then stay out of the log, because older versions cannot
-    /// read past it.
-    pub(crate) fn with_member_keys(&self, envelope: &Envelope) -> Result<Option<Envelope>, Fault> {
+    /// If a member does not support the level, or its key is missing. The raise must then stay out of
+    /// the log, because older versions cannot read past it.
+    pub(crate) fn complete_raise(&self, envelope: &Envelope) -> Result<Option<Envelope>, Fault> {
         let Command::RaiseFeatureLevel { level, .. } = envelope.command else { return Ok(None) };
-        // The state machine names the members that run an older version.
-        let is_supported = self.state.supported_level() >= level;
-        if !(self.leads && is_supported && self.state.starts_listing_keys(level)) {
+        if self.state.supported_level() < level {
+            // The state machine names the members that run an older version.
+            let index = self.state.applied_index + 1;
+            jaco_state::apply(&mut self.state.clone(), index, envelope).result?;
+        }
+        if !(self.leads && self.state.starts_listing_keys(level)) {
             return Ok(None);
         }
         self.state.check_member_keys(level, &self.keys)?;

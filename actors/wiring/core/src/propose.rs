@@ -106,7 +106,8 @@ impl EffectRouter {
     /// so that one node's wrong clock cannot advance cluster time and expire things early.
     fn propose(&mut self, now: Now, origin: Origin, envelope: &Envelope) -> Vec<Step> {
         let mut steps = self.correct_clock(now);
-        steps.extend(match self.with_member_keys(envelope) {
+        let checked = self.check_floor(envelope).and_then(|()| self.complete_raise(envelope));
+        steps.extend(match checked {
             Ok(raise) => self.send_proposal(now, origin, raise.as_ref().unwrap_or(envelope)),
             Err(fault) => self.reply(origin, 0, Err(fault)),
         });

@@ -3,7 +3,6 @@
 use crate::router::{EffectRouter, set_condition};
 use crate::step::Step;
 use jaco_kit_core::{Mono, Now};
-use jaco_model::level;
 use jaco_runtime_core::Condition;
 use std::time::Duration;
 
@@ -36,12 +35,11 @@ impl EffectRouter {
 
     /// Returns the change of the node's condition, if one is due.
     pub(crate) fn judge_proxy(&mut self, now: Mono) -> Option<Step> {
-        let may_report = self.state.feature_level() >= level::FAILING_ROUTES;
         let failures = &mut self.health.proxy;
         if failures.counted_at.is_some_and(|at| now.since(at) >= FORGET_AFTER) {
             failures.count = 0;
         }
-        let is_failing = may_report && failures.count >= FAILURES_MIN;
+        let is_failing = failures.count >= FAILURES_MIN;
         let has_changed = std::mem::replace(&mut failures.is_reported, is_failing) != is_failing;
         has_changed.then(|| set_condition(Condition::ProxyFailing, is_failing))
     }

@@ -173,13 +173,14 @@ impl EffectRouter {
             CatchUp::Requesting { at, .. } => Some(at),
             CatchUp::Until(_) | CatchUp::Done => None,
         };
-        ask_at.into_iter().chain(self.clock_deadline()).min()
+        ask_at.into_iter().chain(self.clock_deadline()).chain(self.raise_deadline()).min()
     }
 
     /// Call once [`Self::deadline`] has passed.
     pub fn wake(&mut self, now: Now) -> Vec<Step> {
         let mut steps = self.correct_clock(now);
         steps.extend(self.retry_catch_up(now));
+        steps.extend(self.raise_to_floor(now));
         steps
     }
 

@@ -6,6 +6,7 @@ use crate::borrowed_state::BorrowedState;
 use crate::cluster_time::{ClockSettings, ClusterClock};
 use crate::divergence::Checkpoints;
 use crate::entry_core::EntryState;
+use crate::floor::at_floor;
 use crate::health::{HealthState, reports_failed_start};
 use crate::network::NetworkState;
 use crate::propose::Origin;
@@ -105,6 +106,8 @@ pub struct EffectRouter {
     pub(crate) load: Option<(NodeLoad, Mono)>,
     /// The keys that the members have announced, including this node's.
     pub(crate) keys: BTreeMap<NodeId, String>,
+    /// The earliest time for the next proposal of the raise to the floor.
+    pub(crate) next_raise: Mono,
     pub(crate) reports_entries: bool,
 }
 
@@ -154,6 +157,7 @@ impl EffectRouter {
             is_setting_back: false,
             keys: BTreeMap::new(),
             load: None,
+            next_raise: now.mono,
             reports_entries: false,
         };
         router.update_members();
@@ -468,9 +472,12 @@ impl EffectRouter {
         if !self.has_caught_up() {
             return Vec::new();
         }
-        let state = Arc::new(self.state.clone());
+        let state = at_floor(&self.state);
         let inputs = self.send_state(&state, &events);
-        [Step::Io(Io::Publish { state, events })].into_iter().chain(inputs).collect()
+        let mut steps = self.publish_floor_wait();
+        steps.push(Step::Io(Io::Publish { state, events }));
+        steps.extend(inputs);
+        steps
     }
 }
 

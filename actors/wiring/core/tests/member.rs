@@ -2,18 +2,23 @@
 
 #[path = "member/clocks.rs"]
 mod clocks;
+#[path = "member/floor.rs"]
+mod floor;
 #[path = "member/health.rs"]
 mod health;
 #[path = "member/joiner.rs"]
 mod joiner;
 #[path = "member/levels.rs"]
 mod levels;
+#[path = "member/states.rs"]
+mod states;
 
 use jaco_fixtures as fixtures;
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_liveness_core::{Checkpoint, Heartbeat};
 use jaco_model::command::{Command, Envelope, InitCluster, JoinNode};
-use jaco_model::entity::Node;
+use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::level::{self, FloorWait};
 use jaco_model::{ClusterId, ErrorCode, NodeId, NodeName, RequestId, WallMs};
 use jaco_raft_core::eraftpb::HardState;
 use jaco_raft_core::{
@@ -48,6 +53,7 @@ struct World {
     disk_on: bool,
     unwritten: Vec<u64>,
     published: Arc<State>,
+    floor_wait: Option<FloorWait>,
     replies: Vec<(CallId, ProposalResult, u64)>,
     /// Nodes that were notified of their removal.
     notified: Vec<NodeId>,
@@ -57,24 +63,14 @@ struct World {
 
 impl World {
     fn new() -> World {
-        World::at_level(1)
+        World::of(states::state_at(level::NEWEST))
     }
 
-    /// A cluster of that feature level.
-    fn at_level(level: u32) -> World {
-        let mut state = State::default();
-        let init = init();
-        jaco_state::apply(&mut state, FIRST.index, &init).result.expect("init is accepted");
+    /// A daemon that starts from a snapshot of `state`.
+    fn of(state: State) -> World {
         let members = Members { voters: vec![RAFT_ID], learners: Vec::new() };
         let image = encode_state(&state, FIRST, &members).expect("it encodes");
         let state = decode_state(FIRST.index, &image).expect("it decodes");
-        let mut sections = state.to_sections();
-        for section in sections.iter_mut().filter(|section| section.name == "cluster") {
-            let text = String::from_utf8(section.bytes.clone()).expect("it is text");
-            let level = format!("\"feature_level\":{level},");
-            section.bytes = text.replace("\"feature_level\":1,", &level).into_bytes();
-        }
-        let state = State::from_sections(&sections).expect("it is still a state");
         let durable = DurableLog {
             hard_state: HardState { term: 1, vote: 0, commit: 1 },
             snapshot: SnapshotMeta { at: FIRST, members: members.clone() },
@@ -94,6 +90,7 @@ impl World {
             steps: VecDeque::new(),
             disk_on: true,
             unwritten: Vec::new(),
+            floor_wait: None,
             replies: Vec::new(),
             notified: Vec::new(),
             checks: true,
@@ -210,6 +207,7 @@ impl World {
             Io::Persist(batch) if self.disk_on => self.written(batch.seq),
             Io::Persist(batch) => self.unwritten.push(batch.seq),
             Io::Publish { state, .. } => self.published = state,
+            Io::PublishHealth(status) => self.floor_wait = status.floor_wait,
             Io::Reply { call_id, result: answer, .. } => {
                 self.replies.push((call_id, answer, self.published.applied_index));
             }
@@ -254,7 +252,7 @@ fn host() -> Host {
         cluster: ClusterId::from("00112233-4455-4677-8899-aabbccddeeff"),
         address: String::new(),
         api_address: String::new(),
-        version: "v0.1.0".to_owned(),
+        version: level::first_version(level::NEWEST),
         reserved: Default::default(),
         labels: BTreeMap::new(),
     }
@@ -352,8 +350,7 @@ fn published(steps: &[Step]) -> usize {
 
 #[test]
 fn a_restarted_member_shows_nothing_older_than_what_it_had_acknowledged() {
-    let mut state = State::default();
-    jaco_state::apply(&mut state, FIRST.index, &init()).result.unwrap();
+    let state = states::state_at(level::NEWEST);
     let me = LocalMember { node: node_id(), raft_id: RAFT_ID };
     let mut router = EffectRouter::new(Now::default(), me, start(state, 5));
     assert_eq!(published(&router.publish_all()), 0);
@@ -477,7 +474,7 @@ fn the_runtime_of_a_removed_node_gets_no_instance_from_later_entries() {
     world.run(50);
     let node = node_id();
     let facts = Box::new(fixtures::node("n1", "node-1", RAFT_ID).facts);
-    let status = jaco_model::entity::NodeStatus::Ready;
+    let status = NodeStatus::Ready;
     world.submit(1, 11, Command::ReportNode { node, status, facts });
     let spec = fixtures::deployment("shop", &[fixtures::service("web", &[])]);
     world.submit(2, 12, fixtures::apply(spec));

@@ -178,8 +178,13 @@ fn text(view: &ClusterView) -> String {
     let entry = view.entry.as_ref().map(|view| entry::summary(view, now()));
     let caveat = if view.warnings.is_empty() { "" } else { "last known: " };
     let entry = entry.map(|summary| format!("Entry:      {caveat}{summary}\n")).unwrap_or_default();
+    let is_below_floor =
+        view.features.as_ref().is_some_and(|features| features.level < jaco_model::level::FLOOR);
+    // A daemon of the last release serves below the floor, and has no such warning.
+    let wait = if is_below_floor { view.warnings.first() } else { None };
     let status = match (&view.leader, view.paused) {
         (None, _) => "no leader",
+        _ if wait.is_some() => "waits for its upgrade",
         (Some(_), true) => "paused until jaco cluster resume",
         (Some(_), false) => "ready",
     };
@@ -197,7 +202,7 @@ fn text(view: &ClusterView) -> String {
     for defect in view.nodes.iter().filter_map(|node| node.defects.first()) {
         text.push_str(&format!("Error: {} ({})\n", defect.message, defect.hint));
     }
-    if let Some(fault) = &view.key_error {
+    for fault in wait.into_iter().chain(&view.key_error) {
         let hint = fault.detail("hint").unwrap_or_default();
         text.push_str(&format!("Error: {} ({hint})\n", fault.message));
     }

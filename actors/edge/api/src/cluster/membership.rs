@@ -72,6 +72,12 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
     let voters = count(voting().count());
     let healthy = count(voting().filter(is_healthy).count());
     let stale = api.missing_leader();
+    let wait = api.floor_wait();
+    let mut features = features(&state, api.config.auto_feature_level);
+    if let Some(wait) = &wait {
+        // The state is a preview of the raise.
+        features.level = wait.level;
+    }
     ClusterView {
         initialized: true,
         leader: leader.map(|node| jaco_state::host_of(&state, node)),
@@ -97,12 +103,12 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
         freed_ports: jaco_queries::freed_ports(&state),
         children: api.backend.children(),
         proxy: api.backend.proxy(),
-        features: Some(features(&state, api.config.auto_feature_level)),
+        features: Some(features),
         paused: state.is_paused(),
         last_backup: state.cluster.as_ref().and_then(|cluster| cluster.backed_up_at).map(rfc3339),
         backups: crate::cluster::recovery::backup_rows(api, &state, caller),
         entry: jaco_api_core::entry::view(&state, api.backend.cluster_time(), stale.is_some()),
-        warnings: Vec::from_iter(stale),
+        warnings: wait.map(|wait| wait.fault).into_iter().chain(stale).collect(),
     }
 }
 

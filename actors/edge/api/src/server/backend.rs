@@ -116,6 +116,8 @@ pub struct PeerReachability {
     pub stall: Option<Fault>,
     /// This node has had no contact with a leader for longer than an election takes.
     pub is_stale: bool,
+    /// Set while the cluster waits for its raise to the floor.
+    pub floor_wait: Option<jaco_model::level::FloorWait>,
     /// The listen address of this node, while its host lacks it.
     pub missing_address: Option<IpAddr>,
     /// The interface with that address, while it has no carrier.

@@ -143,6 +143,10 @@ impl Cluster {
     /// Returns the error while the log is replayed. Reads would otherwise miss writes that were
     /// acknowledged before the restart.
     pub(crate) fn catching_up(&self) -> ApiError {
+        // Old members keep the node from finding a leader.
+        if let Some(wait) = self.floor_wait() {
+            return wait.fault.into();
+        }
         let message = "the daemon has just started and is replaying its log";
         let fault = Fault::new(ErrorCode::NoLeader, message).with_retry_after_seconds(1);
         self.with_address_hint(fault).into()

@@ -56,6 +56,7 @@ impl Router<'_> {
             let timing = Timing::start(route);
             async move {
                 let (request, context) = accept(route, caller, &http, payload).await?;
+                api.check_floor(route)?;
                 let api = Arc::new(api.for_caller(context.caller.rights.clone()));
                 if route.is_slow {
                     return dispatch_watched(dispatch, api, request, context, http).await;

@@ -6,6 +6,7 @@ pub(crate) mod cluster_handle;
 pub(crate) mod compute;
 pub(crate) mod context;
 pub(crate) mod dispatch;
+mod floor;
 pub(crate) mod hangup;
 pub(crate) mod http_server;
 mod idempotency;

@@ -17,28 +17,25 @@ struct Host {
     /// Offset of its wall clock from the true time.
     offset: i64,
     is_synchronised: bool,
-    /// Runs the first release, which sends no clock readings.
-    is_old: bool,
+    /// Its clock readings do not arrive.
+    is_silent: bool,
 }
 
 struct Hosts {
     /// True time elapsed since the start.
     time: i64,
     hosts: Vec<Host>,
-    may_go_back: bool,
 }
 
 impl Hosts {
     /// Daemons that just started. The last stamp in their logs is `age` old.
     fn new(count: usize, age: i64) -> Hosts {
-        let time = 0;
-        let may_go_back = true;
-        let mut hosts = Hosts { time, hosts: Vec::new(), may_go_back };
+        let mut hosts = Hosts { time: 0, hosts: Vec::new() };
         for number in 0..count {
             let stamp = WallMs(u64::try_from(START - age).unwrap());
             let clock = ClusterClock::new(hosts.now(0), ClockSettings::default(), stamp);
             let node = NodeId::new(format!("n{number}"));
-            let host = Host { node, clock, offset: 0, is_synchronised: true, is_old: false };
+            let host = Host { node, clock, offset: 0, is_synchronised: true, is_silent: false };
             hosts.hosts.push(host);
         }
         hosts
@@ -73,7 +70,7 @@ impl Hosts {
             let now = self.now(self.hosts[at].offset);
             let host = &mut self.hosts[at];
             host.clock.observe_local(now, host.is_synchronised);
-            let reading = (!host.is_old).then(|| host.clock.reading(now));
+            let reading = (!host.is_silent).then(|| host.clock.reading(now));
             readings.push((host.node.clone(), reading));
         }
         let voters: Vec<&NodeId> = readings.iter().map(|(node, _)| node).collect();
@@ -83,7 +80,7 @@ impl Hosts {
             for (node, reading) in readings.iter().filter(|(node, _)| *node != host.node) {
                 host.clock.observe_peer(now, node, *reading);
             }
-            host.clock.correct(now, &host.node, &voters, self.may_go_back);
+            host.clock.correct(now, &host.node, &voters);
         }
     }
 
@@ -93,7 +90,7 @@ impl Hosts {
         let voters = Vec::from_iter(self.hosts.iter().map(|host| host.node.clone()));
         let clock = &mut self.hosts[0].clock;
         clock.begin_leading(now.mono);
-        clock.correct(now, &voters[0], &Vec::from_iter(&voters), self.may_go_back);
+        clock.correct(now, &voters[0], &Vec::from_iter(&voters));
     }
 
     fn first_expects_step(&self) -> bool {
@@ -132,21 +129,6 @@ fn a_majority_of_stable_clocks_is_followed() {
         hosts.run(11 * 60 * SECOND);
         assert_eq!(hosts.offset(), [0, 0, 0], "{offset}, put right");
     }
-}
-
-#[test]
-fn without_steps_back_time_runs_slower_instead() {
-    let mut hosts = Hosts::settled(3);
-    hosts.may_go_back = false;
-    hosts.hosts.iter_mut().for_each(|host| host.offset = -HOUR);
-    hosts.run(10 * 60 * SECOND);
-    assert_eq!(hosts.offset(), [0, 0, 0]);
-    hosts.run(1_000 * SECOND);
-    let offset = hosts.offset();
-    assert!(
-        offset.iter().all(|offset| (-100 * SECOND..-99 * SECOND).contains(offset)),
-        "{offset:?}"
-    );
 }
 
 #[test]
@@ -219,17 +201,17 @@ fn after_a_start_clocks_tell_how_long_it_was_away() {
 }
 
 #[test]
-fn members_of_the_first_release_say_nothing_and_move_nothing() {
+fn a_clock_without_the_others_moves_nothing() {
     let mut hosts = Hosts::settled(3);
-    hosts.hosts[1].is_old = true;
-    hosts.hosts[2].is_old = true;
+    hosts.hosts[1].is_silent = true;
+    hosts.hosts[2].is_silent = true;
     hosts.hosts[0].offset = -HOUR;
     hosts.run(HOUR);
     assert_eq!(hosts.offset(), [0, 0, 0]);
-    // Old leaders stamp with their own clocks, and cluster time follows.
+    // Cluster time follows the stamps of another leader.
     let now = hosts.now(0);
     let stamp = hosts.hosts[0].clock.read(hosts.now(0).mono).0 + 90_000;
-    hosts.hosts[0].clock.observe_stamp(now, WallMs(stamp), true);
+    hosts.hosts[0].clock.observe_stamp(now, WallMs(stamp));
     assert_eq!(hosts.offset()[0], 90 * SECOND);
 }
 
@@ -239,11 +221,8 @@ fn a_timestamp_far_ahead_of_the_agreed_time_is_ignored() {
     let now = hosts.now(0);
     let wrong = WallMs(u64::try_from(START + YEAR).unwrap());
     let clock = &mut hosts.hosts[0].clock;
-    clock.observe_stamp(now, wrong, true);
+    clock.observe_stamp(now, wrong);
     assert_eq!(hosts.offset()[0], 0);
-    // Old members cannot decode `SetClockBack`, so the timestamp must be followed.
-    hosts.hosts[0].clock.observe_stamp(now, wrong, false);
-    assert!(hosts.offset()[0] > 364 * DAY);
 }
 
 #[test]
@@ -278,8 +257,8 @@ fn a_leader_does_not_wait_alone_after_a_short_restart_or_for_long() {
         assert!(!hosts.first_expects_step(), "{count} voters after {age} ms");
     }
     let mut hosts = Hosts::new(3, HOUR);
-    hosts.hosts[1].is_old = true;
-    hosts.hosts[2].is_old = true;
+    hosts.hosts[1].is_silent = true;
+    hosts.hosts[2].is_silent = true;
     hosts.elect_first();
     hosts.run(2 * SECOND);
     assert!(hosts.first_expects_step());

@@ -17,23 +17,20 @@ fn a_forwarded_command_gets_the_time_of_the_leader() {
 }
 
 #[test]
-fn cluster_time_that_ran_ahead_is_set_back_once_all_members_know_how() {
-    for level in [1, 5] {
-        let mut world = World::at_level(level);
-        world.wall_offset = YEAR;
-        world.run(50);
-        world.submit(1, 11, unknown_delete());
-        let ahead = |world: &World| world.router.state().cluster_time().0 > YEAR;
-        assert!(ahead(&world), "a node alone has nothing but its clock");
-        world.wall_offset = 0;
-        world.router.observe_local_clock(world.now(), true);
-        world.run(9 * MINUTE);
-        assert!(ahead(&world), "the clock may not stay as it is");
-        world.run(2 * MINUTE);
-        let state = world.router.state();
-        let is_set_back = state.audit().any(|line| line.kind.as_str() == "clock_set_back");
-        assert_eq!((ahead(&world), is_set_back), (level == 1, level == 5), "level {level}");
-        let seen = world.router.cluster_now(world.now()).wall.0;
-        assert_eq!(seen.abs_diff(world.now().wall.0) < MINUTE, level == 5, "level {level}");
-    }
+fn cluster_time_that_ran_ahead_is_set_back() {
+    let mut world = World::new();
+    world.wall_offset = YEAR;
+    world.run(50);
+    world.submit(1, 11, unknown_delete());
+    let ahead = |world: &World| world.router.state().cluster_time().0 > YEAR;
+    assert!(ahead(&world), "a node alone has nothing but its clock");
+    world.wall_offset = 0;
+    world.router.observe_local_clock(world.now(), true);
+    world.run(9 * MINUTE);
+    assert!(ahead(&world), "the clock may not stay as it is");
+    world.run(2 * MINUTE);
+    assert!(!ahead(&world));
+    assert!(world.router.state().audit().any(|line| line.kind.as_str() == "clock_set_back"));
+    let seen = world.router.cluster_now(world.now()).wall.0;
+    assert!(seen.abs_diff(world.now().wall.0) < MINUTE);
 }

@@ -1,7 +1,6 @@
 //! The findings of a node about itself.
 
 use crate::World;
-use jaco_model::level;
 use jaco_runtime_core::{Condition, Input};
 use jaco_wiring::{Delivery, Io, Step};
 
@@ -24,8 +23,8 @@ fn a_node_is_stale_from_ten_seconds_without_a_leader_until_it_has_one() {
 }
 
 /// Lets the proxy fail at these seconds. Returns the changes of the condition, with their seconds.
-fn proxy_conditions(level: u32, failures: &[u64]) -> Vec<(u64, bool)> {
-    let mut world = World::at_level(level);
+fn proxy_conditions(failures: &[u64]) -> Vec<(u64, bool)> {
+    let mut world = World::new();
     let mut changes = Vec::new();
     for second in 0..900 {
         world.now = second * 1_000;
@@ -47,7 +46,6 @@ fn proxy_conditions(level: u32, failures: &[u64]) -> Vec<(u64, bool)> {
 #[test]
 fn only_a_proxy_that_keeps_failing_is_reported() {
     let each_minute = [0, 60, 120, 180];
-    assert_eq!(proxy_conditions(level::FAILING_ROUTES, &each_minute), [(120, true), (480, false)]);
-    assert!(proxy_conditions(level::FAILING_ROUTES, &[0, 1, 3, 60, 400, 800]).is_empty());
-    assert!(proxy_conditions(level::FAILING_ROUTES - 1, &each_minute).is_empty());
+    assert_eq!(proxy_conditions(&each_minute), [(120, true), (480, false)]);
+    assert!(proxy_conditions(&[0, 1, 3, 60, 400, 800]).is_empty());
 }
