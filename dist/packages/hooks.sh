@@ -94,11 +94,27 @@ upgrade() {
     inactive | deactivating) return 0 ;;
     failed) systemctl reset-failed jaco.service ;;
     esac
+    # A node that restarts alone would refuse the members of such a release.
+    old=$(running_version)
+    case $old in
+    v0.[1-8].*)
+        echo "jaco: the daemon was not restarted, because $old cannot run beside this version."
+        echo "jaco: upgrade the package on every node, then run 'systemctl restart jaco' on all together."
+        echo 'jaco: there is no way back after that.'
+        return
+        ;;
+    esac
     # Unlike a stop and a start, a restart keeps the proxy and its connections.
     if ! systemctl restart jaco.service; then
         echo 'jaco: the new daemon does not start; install the previous version again' >&2
         exit 1
     fi
+}
+
+# The file of the running daemon has been replaced already.
+running_version() {
+    pid=$(systemctl show --property MainPID --value jaco.service) || return 0
+    "/proc/$pid/exe" --version 2>/dev/null || true
 }
 
 is_member() {

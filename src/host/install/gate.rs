@@ -1,9 +1,9 @@
 //! Restarts the daemon, and decides whether the new one may stay.
 
 use super::health::{Health, Unmet};
-use super::process::{Activity, Process, version_of};
+use super::process::{Activity, Process};
 use super::user_and_service::{spawn_systemctl, systemctl, systemctl_output};
-use super::{Error, Target, configure, proxies};
+use super::{Error, Target, configure};
 use jaco_cli::exports::client::Client;
 use jaco_cli::exports::cluster_view::{own_node, restart_costs_majority};
 use jaco_cli::exports::server::Server;
@@ -69,6 +69,11 @@ impl Gate {
         self.before.view().is_some_and(|view| {
             own_node(view, &self.node).is_some_and(|own| restart_costs_majority(view, own))
         })
+    }
+
+    /// Returns the cluster as the old daemon has shown it.
+    pub(super) fn cluster_before(&self) -> Option<&ClusterView> {
+        self.before.view()
     }
 
     /// Returns true if the old daemon has answered.
@@ -140,7 +145,6 @@ impl Gate {
     /// Returns the new process once it has told systemd that it is ready.
     fn start(&self) -> Result<Process, Unmet> {
         let ended = || Unmet::new("start", "has ended before it was ready");
-        forget_failures();
         let mut job = spawn_systemctl(&["restart", "jaco.service"])
             .map_err(|error| Unmet::new("start", format!("cannot be started ({error})")))?;
         let mut waiter = Waiter::without_deadline(PACE);
@@ -177,25 +181,15 @@ impl Gate {
     }
 
     /// Starts the daemon from the restored files, and waits until it serves again.
-    pub(super) fn restart_old(&self, target: &Target) -> Result<(), Error> {
+    pub(super) fn restart_old(&self) -> Result<(), Error> {
         systemctl(&["daemon-reload"])?;
-        forget_failures();
         systemctl(&["restart", "jaco.service"])?;
-        // No earlier, because the new daemon would start another proxy.
-        if let Ok(version) = version_of(&target.binary()) {
-            self.retire_proxies_for(&version);
-        }
         let mut waiter = Waiter::new(PACE, RECOVERY_MAX);
         let has_leader = |health: &Health| health.view().map(|view| view.leader.is_some());
         while has_leader(&self.health()) < has_leader(&self.before) && !waiter.is_late() {
             waiter.pause_thread();
         }
         Ok(())
-    }
-
-    /// Retires the proxies if the daemon that has just started is of a `version` that has none.
-    pub(crate) fn retire_proxies_for(&self, version: &str) {
-        proxies::retire_for(version, &self.run_dir);
     }
 
     fn health(&self) -> Health {
@@ -209,10 +203,4 @@ impl Gate {
             },
         }
     }
-}
-
-/// Resets the count of recent starts, which the units of older releases limit.
-fn forget_failures() {
-    // It fails if the unit is not loaded, and then there is nothing to reset.
-    let _ = systemctl(&["reset-failed", "jaco.service", "jaco.socket"]);
 }

@@ -39,7 +39,7 @@ impl Health {
     /// Checks that no proxy of the new daemon has failed. Waiting for the next one would be of no use:
     /// clients have lost their connections, or the old proxy is about to retire.
     pub(super) fn has_kept_proxy(&self, before: &Health) -> Result<(), Unmet> {
-        if !before.view().is_some_and(could_serve) {
+        if !before.view().is_some_and(has_serving_proxy) {
             return Ok(());
         }
         let mut children = self.view().into_iter().flat_map(|view| &view.children);
@@ -79,10 +79,7 @@ impl Health {
             return Ok(());
         }
         require(&|view| view.leader.is_some(), "leader", "finds no leader")?;
-        let has_new_proxy = now.proxy.as_ref().is_some_and(|proxy| proxy.serving.is_some());
-        if could_serve(before) && !has_new_proxy {
-            return Err(Unmet::new("proxy", "has no proxy that serves its routes"));
-        }
+        require(&has_serving_proxy, "proxy", "has no proxy that serves its routes")?;
         let Some(old) = own_node(before, host).filter(|node| node.state == NodeState::Ready) else {
             return Ok(());
         };
@@ -107,12 +104,8 @@ impl Health {
     }
 }
 
-/// Returns true if the node had a proxy with routes, or could have had one in a newer version.
-fn could_serve(view: &ClusterView) -> bool {
-    match &view.proxy {
-        Some(proxy) => proxy.serving.is_some(),
-        None => view.leader.is_some(),
-    }
+fn has_serving_proxy(view: &ClusterView) -> bool {
+    view.proxy.as_ref().is_some_and(|proxy| proxy.serving.is_some())
 }
 
 #[cfg(test)]
@@ -182,16 +175,6 @@ mod tests {
     }
 
     #[test]
-    fn after_a_version_without_proxies_one_is_demanded_of_a_node_with_a_leader() {
-        let waiting = with(|view| view.proxy = Some(ProxyView::default()));
-        assert_eq!(unmet(&with(|view| view.proxy = None), &waiting), Some("proxy"));
-        let leaderless = with(|view| (view.proxy, view.leader, view.quorum) = (None, None, None));
-        assert_eq!(unmet(&leaderless, &waiting), None);
-        let alone = with(|view| *view = ClusterView::default());
-        assert_eq!(unmet(&alone, &alone), None);
-    }
-
-    #[test]
     fn the_exit_of_a_proxy_is_final_even_if_another_serves() {
         let restarted = with(|view| {
             view.children[0].name = "proxy".to_owned();
@@ -199,7 +182,6 @@ mod tests {
         });
         let gate = |before, now: &Health| now.has_kept_proxy(&before).err().map(|unmet| unmet.gate);
         assert_eq!(gate(with(|_| {}), &restarted), Some("proxy"));
-        assert_eq!(gate(with(|view| view.proxy = None), &restarted), Some("proxy"));
         assert_eq!(gate(with(|view| view.proxy = Some(ProxyView::default())), &restarted), None);
         assert_eq!(gate(Health::Silent, &restarted), None);
         assert_eq!(gate(restarted, &with(|_| {})), None);

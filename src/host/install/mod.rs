@@ -9,6 +9,7 @@ mod files;
 mod gate;
 mod health;
 mod network;
+mod old_release;
 mod preflight;
 mod process;
 mod proxies;

@@ -5,11 +5,11 @@ use super::gate::Gate;
 use super::health::Unmet;
 use super::undo::Undo;
 use super::user_and_service::{self, systemctl};
-use super::{Contents, Error, Installed, STATE_DIR, Target, dist};
+use super::{Contents, Error, Installed, STATE_DIR, dist, old_release};
 use jaco_cli::exports::cluster_view::{confirm_loss_of_majority, majority_fault, way_back};
 use jaco_cli::exports::prompt::has_terminal;
 use jaco_cli::{Globals, eprint_line, notice};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use std::fs::{File, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -30,20 +30,22 @@ pub(super) fn replace(
     let start = start && target.systemd;
     let gate = Gate::observe(globals, target).map_err(Error::Coded)?;
     let running = gate.process.and_then(|process| process.replaced_binary(target));
+    let installed = target.binary();
+    if let Some(version) = old_release::find(running.as_deref().into_iter().chain([&*installed])) {
+        if start {
+            return Err(level::too_old("this host", &version).into());
+        }
+        done.warnings.push(old_release::next_steps(&version));
+    }
     let was_interrupted = undo.is_pending();
     let changes = contents.place(None)?.iter().any(|placed| placed.action != Action::Kept);
     let is_outdated = gate.process.is_some() && (changes || running.is_some());
     let restarts = start && (is_outdated || was_interrupted);
-    if restarts && gate.costs_majority() {
-        if has_terminal() {
-            confirm_loss_of_majority(globals, &gate.node).map_err(Error::Coded)?;
-        } else {
-            // Scripts for earlier releases pass no `--yes`.
-            eprint_line(&format!("warning: {}", majority_fault(&gate.node).message));
-        }
+    if restarts {
+        check_restart(globals, &gate)?;
     }
     notice(globals, "Creating user and group jaco");
-    let is_first = !target.binary().is_file();
+    let is_first = !installed.is_file();
     let warnings = user_and_service::create_user(dist::SYSUSERS)?;
     if is_first {
         done.warnings.extend(warnings);
@@ -64,7 +66,7 @@ pub(super) fn replace(
     if restarts {
         let _installation = gate.withdraw_leases(&mut done.warnings);
         notice(globals, "Restarting the service");
-        let view = gate.pass().map_err(|unmet| roll_back(globals, target, &gate, &undo, &unmet))?;
+        let view = gate.pass().map_err(|unmet| roll_back(globals, &gate, &undo, &unmet))?;
         (done.restarted, done.way_back) = (true, view.as_ref().and_then(way_back));
     }
     undo.finish(was_interrupted || gate.has_responded() || !target.systemd)?;
@@ -76,10 +78,25 @@ pub(super) fn replace(
     Ok(())
 }
 
+/// Fails if the new daemon would refuse a member, or if the user keeps the cluster's majority.
+fn check_restart(globals: &Globals, gate: &Gate) -> Result<(), Error> {
+    if let Some(view) = gate.cluster_before() {
+        old_release::check_members(view)?;
+    }
+    if !gate.costs_majority() {
+        return Ok(());
+    }
+    if has_terminal() {
+        return confirm_loss_of_majority(globals, &gate.node).map_err(Error::Coded);
+    }
+    eprint_line(&format!("warning: {}", majority_fault(&gate.node).message));
+    Ok(())
+}
+
 /// Brings the old files and their daemon back, and returns the error of the installation.
-fn roll_back(globals: &Globals, target: &Target, gate: &Gate, undo: &Undo, unmet: &Unmet) -> Error {
+fn roll_back(globals: &Globals, gate: &Gate, undo: &Undo, unmet: &Unmet) -> Error {
     notice(globals, "Restoring the previous installation");
-    let restored = undo.restore().and_then(|()| gate.restart_old(target));
+    let restored = undo.restore().and_then(|()| gate.restart_old());
     let outcome = match &restored {
         Ok(()) => "the previous installation was restored and runs again".to_owned(),
         Err(error) => format!("the previous installation does not run either: {error}"),

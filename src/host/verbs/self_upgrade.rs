@@ -9,7 +9,7 @@ use jaco_cli::exports::release::{Binary, Source, does_not_run};
 use jaco_cli::host::SelfUpgrade;
 use jaco_cli::{Failure, Globals, Outcome};
 use jaco_endpoints::view::ErrorBody;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -75,12 +75,12 @@ pub(crate) fn run(globals: &Globals, verb: &SelfUpgrade) -> Outcome {
     let to = version_of(&copy.0).map_err(|why| does_not_run(&binary.name, &gate.node, &why))?;
     binary.check_version(&to)?;
     check_age(Some(&to))?;
-    result.to.clone_from(&to);
+    if level::of_version(&to) < level::FLOOR {
+        return Err(level::too_old(&binary.name, &to).into());
+    }
+    result.to = to;
     match copy.install(globals, &target) {
         Ok(installed) => {
-            if installed.started {
-                gate.retire_proxies_for(&to);
-            }
             (result.started, result.way_back) = (installed.started, installed.way_back);
             show(globals, &result, || result.text());
             Ok(())

@@ -4,7 +4,7 @@ use crate::error::Error;
 use crate::frame::{self, Frame};
 use crate::own_messages::Request;
 use jaco_kit::with_short_path;
-use jaco_proxy_core::{FlowRecord, Hello, Pid, Status, Stop};
+use jaco_proxy_core::{Hello, Pid, Status, Stop};
 use rustix::net::sockopt::socket_peercred;
 use rustix::process::{Signal, kill_process};
 use serde::de::DeserializeOwned;
@@ -48,17 +48,6 @@ impl Proxies {
         }
         let connection = self.connect(pid, START_DELAY_MAX).ok()?;
         Some(connection.send_and_receive::<()>(&Request::DnsSockets, Vec::new()).ok()?.1)
-    }
-
-    /// Retires every proxy. Their UDP flows end.
-    ///
-    /// # Errors
-    /// Fails if one that still runs cannot be reached.
-    pub fn retire_all(&self) -> Result<(), Error> {
-        for pid in self.list()? {
-            unless_ended(self.call::<Vec<FlowRecord>>(pid, &Request::Retire, Vec::new()))?;
-        }
-        Ok(())
     }
 
     /// Stops every proxy, and returns when they have exited. One that takes too long is killed.
