@@ -1,4 +1,4 @@
-//! Builds a cluster's initial members, state and snapshot, in the newest or the oldest format.
+//! Builds a cluster's initial members, state and snapshot.
 
 use crate::backups::{self, Backups};
 use crate::client::routes;
@@ -24,25 +24,10 @@ use jaco_model::{Identity, RequestId, WallMs};
 use jaco_raft_core::eraftpb::HardState;
 use jaco_raft_core::{DurableLog, Members, Position, SnapshotMeta};
 use jaco_state::State;
-use jaco_wire::{Section, SnapshotHeader, encode_snapshot};
 use jaco_wiring::encode_state;
 use std::sync::Arc;
 
 const YEAR: u64 = 365 * 24 * 3_600_000;
-
-/// Sections that the oldest format did not have.
-const NEW_SECTIONS: [&str; 10] = [
-    "tombstones",
-    "join_tokens",
-    "scopes",
-    "blocks",
-    "quarantine",
-    "acme_accounts",
-    "acme_orders",
-    "challenge_tokens",
-    "certificates",
-    "acme_standings",
-];
 
 /// Creates all hosts as spares.
 pub(crate) fn hosts(plan: &Plan, random: &mut Random) -> Vec<Host> {
@@ -53,7 +38,7 @@ pub(crate) fn hosts(plan: &Plan, random: &mut Random) -> Vec<Host> {
     let host = |at| {
         let base = random.between(10_000, 90_000_000);
         let clock = Clock::new(base, drift(random), 0);
-        let mut host = Host { is_old: at < plan.old_hosts, ..Host::new(HostId(at), clock) };
+        let mut host = Host::new(HostId(at), clock);
         host.engine.has_live_restore = random.chance(300);
         host
     };
@@ -112,7 +97,8 @@ pub(crate) fn bootstrap(world: &mut World) -> Result<(), String> {
     jaco_state::apply_members(&mut state, index, &voters);
     let members = Members { voters, learners };
     let at = Position { index, term: 1 };
-    let file = first_file(world, &state, at, &members)?;
+    let file = encode_state(&state, at, &members).map_err(|error| error.to_string())?;
+    let file = Arc::new(file);
     for (host, node) in world.hosts.iter_mut().zip(nodes) {
         let log = first_log(at, &members);
         host.disk = Some(Disk::with_snapshot(node.raft_id, log, file.clone()));
@@ -153,7 +139,7 @@ fn bootstrap_commands(world: &mut World, nodes: &[Node]) -> Vec<Command> {
                 history_limit: 10,
                 node: Node { voter: true, ..node.clone() },
                 trust: None,
-                ipam: (!world.plan.is_old_format).then(Ipam::default),
+                ipam: Some(Ipam::default()),
             })));
             continue;
         }
@@ -172,26 +158,9 @@ fn bootstrap_commands(world: &mut World, nodes: &[Node]) -> Vec<Command> {
     if world.rescue.is_some() || world.schedules.is_some() || moves_data || needs_none {
         return commands;
     }
-    // The oldest format has no routes.
-    commands.extend((!world.plan.is_old_format).then(routes));
-    commands.extend((world.plan.level > 1).then(crate::client::stateful));
-    commands.extend((world.plan.level > 1).then(crate::client::batch));
+    commands.extend([routes(), crate::client::stateful(), crate::client::batch()]);
     commands.extend(world.plan.has_hopeless.then(crate::hopeless::deployment));
     commands
-}
-
-fn first_file(
-    world: &World,
-    state: &State,
-    at: Position,
-    members: &Members,
-) -> Result<Arc<Vec<u8>>, String> {
-    let file = if world.plan.is_old_format {
-        encode_oldest(state, at, members)
-    } else {
-        encode_state(state, at, members)
-    };
-    file.map(Arc::new).map_err(|error| error.to_string())
 }
 
 /// The same state at another feature level.
@@ -203,31 +172,6 @@ fn at_level(state: &State, level: u32) -> Result<State, String> {
         section.bytes = text.into_bytes();
     }
     State::from_sections(&sections).map_err(|error| error.to_string())
-}
-
-/// A snapshot file as the first version wrote it.
-fn encode_oldest(
-    state: &State,
-    at: Position,
-    members: &Members,
-) -> Result<Vec<u8>, jaco_wire::Error> {
-    let header = SnapshotHeader {
-        feature_level: 1,
-        epoch: 1,
-        index: at.index,
-        term: at.term,
-        voters: members.voters.clone(),
-        learners: members.learners.clone(),
-        state_hash: state.hash(),
-        ..SnapshotHeader::default()
-    };
-    let old = state.to_sections().into_iter().filter(|s| !NEW_SECTIONS.contains(&s.name.as_str()));
-    let mut sections: Vec<Section> =
-        old.map(|s| Section { name: s.name, count: s.count, body: s.bytes }).collect();
-    if let Some(first) = sections.first_mut() {
-        first.body = format!("{{\"format\":1,\"applied_index\":{}}}\n", at.index).into_bytes();
-    }
-    encode_snapshot(&header, &sections)
 }
 
 pub(crate) fn first_log(at: Position, members: &Members) -> DurableLog {

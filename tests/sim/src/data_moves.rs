@@ -46,7 +46,7 @@ pub(crate) fn data_mount(planned: &PlannedMount) -> Option<DataMount> {
 /// has come to rest.
 pub(crate) fn move_data(world: &mut World) {
     let is_busy = world.requests.open().any(|request| matches!(request.owner, Owner::DataMover));
-    if world.plan.level == 1 || world.rescue.is_some() || world.backups.is_some() || is_busy {
+    if world.rescue.is_some() || world.backups.is_some() || is_busy {
         return;
     }
     let state = &world.ledger.newest;

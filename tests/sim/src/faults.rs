@@ -136,7 +136,7 @@ pub(crate) fn inject(world: &mut World, fault: Fault, host: HostId) {
 
 /// Isolates the singleton's host, or else `victim`, until all faults end.
 fn begin_outage(world: &mut World, victim: HostId) {
-    if world.outage.is_none() && world.plan.level > 1 {
+    if world.outage.is_none() {
         world.outage = Some(check::singleton_hosts(world).first().copied().unwrap_or(victim));
         phase::prolong_chaos(world, 12, 30);
     }
@@ -166,9 +166,6 @@ fn break_cores(world: &mut World, host: HostId) {
 }
 
 fn toggle_drain(world: &mut World, host: HostId) {
-    if world.plan.level <= 1 {
-        return;
-    }
     let node = world.host(host).node.as_ref();
     let Some(node) = node.and_then(|node| world.ledger.newest.nodes.get(node)).cloned() else {
         return;

@@ -60,8 +60,6 @@ pub(crate) struct Host {
     /// Events deferred until the daemon resumes.
     pub(crate) parked: VecDeque<Event>,
     pub(crate) is_slow: bool,
-    /// True if the daemon behaves like the first release.
-    pub(crate) is_old: bool,
     pub(crate) engine: Engine,
     pub(crate) kernel: Kernel,
     pub(crate) proxies: Proxies,
@@ -103,7 +101,6 @@ impl Host {
             paused_until: None,
             parked: VecDeque::new(),
             is_slow: false,
-            is_old: false,
             engine: Engine::new(id),
             kernel: Kernel::new(),
             proxies: Proxies::default(),
@@ -147,7 +144,6 @@ pub(crate) enum Caller {
 pub(crate) struct Process {
     pub(crate) me: NodeId,
     pub(crate) raft_id: u64,
-    pub(crate) is_old: bool,
     pub(crate) member: EffectRouter,
     pub(crate) cores: Cores,
     pub(crate) volumes: Driver,

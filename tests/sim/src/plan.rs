@@ -6,11 +6,9 @@
 use crate::bug::Bug;
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::random::Random;
+use jaco_model::level;
 use jaco_raft_core::SnapshotPolicy;
 use std::time::Duration;
-
-/// The feature level of the latest release.
-const RELEASED_LEVEL: u32 = 6;
 
 /// Every kind of fault and change from outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,8 +153,6 @@ pub(crate) struct Plan {
     pub(crate) hosts: usize,
     /// Number of members in the initial snapshot.
     pub(crate) founders: usize,
-    /// The first snapshot is of the oldest format.
-    pub(crate) is_old_format: bool,
     /// Spare hosts join one after another before the faults begin.
     pub(crate) grows_first: bool,
     /// Duration of the chaos phase.
@@ -185,11 +181,9 @@ pub(crate) struct Plan {
     pub(crate) slow_kernel: u64,
     /// Run time of the one-shot.
     pub(crate) one_shot_ms: u64,
-    /// The cluster's feature level.
+    /// The cluster's feature level: the floor or the newest.
     pub(crate) level: u32,
-    /// Number of hosts that run the first release.
-    pub(crate) old_hosts: usize,
-    /// Cluster time is a year ahead from the beginning, as it could be with the first release.
+    /// Cluster time is a year ahead from the beginning.
     pub(crate) runs_ahead: bool,
     /// There is a deployment whose replicas never become ready.
     pub(crate) has_hopeless: bool,
@@ -199,12 +193,9 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn draw(random: &mut Random, bug: Option<Bug>) -> Plan {
-        let is_old_format = random.chance(150);
-        let founders = if is_old_format {
-            1
-        } else {
-            [1, 2, 3, 4, 5, 7][random.weighted(&[2, 1, 7, 1, 4, 1])]
-        };
+        let starts_alone = random.chance(150);
+        let founders =
+            if starts_alone { 1 } else { [1, 2, 3, 4, 5, 7][random.weighted(&[2, 1, 7, 1, 4, 1])] };
         let spares =
             [0, 1, 2, 3][random.weighted(&[3, 3, 2, 1])].max(if founders == 1 { 2 } else { 0 });
         let hosts = (founders + spares).min(7);
@@ -214,7 +205,6 @@ impl Plan {
             bug,
             hosts,
             founders,
-            is_old_format,
             grows_first: random.chance(500),
             chaos: random.between(15, 40) * SECOND,
             first_fault: SECOND,
@@ -239,15 +229,18 @@ impl Plan {
             engine_faults: [0, 0, 20][random.weighted(&[1, 1, 1])],
             slow_kernel: 100,
             one_shot_ms: random.between(200, 12_000),
-            level: 1,
-            old_hosts: 0,
+            level: level::NEWEST,
             runs_ahead: false,
             has_hopeless: false,
             loses_data_host: false,
         };
-        let plan = plan.draw_versions(random);
-        let plan = Plan { has_hopeless: plan.level > 1 && random.chance(400), ..plan };
-        let plan = Plan { loses_data_host: random.chance(300), ..plan };
+        let plan = if starts_alone || random.chance(500) { plan.at_released_level() } else { plan };
+        let plan = Plan {
+            runs_ahead: random.chance(150),
+            has_hopeless: random.chance(400),
+            loses_data_host: random.chance(300),
+            ..plan
+        };
         match bug {
             Some(bug) => bug.favour(plan),
             None => plan,
@@ -256,7 +249,7 @@ impl Plan {
 
     /// Keeps the cluster at the level of the latest release, as on the day after an upgrade.
     pub(crate) fn at_released_level(self) -> Plan {
-        Plan { level: self.level.min(RELEASED_LEVEL), ..self }
+        Plan { level: level::FLOOR, ..self }
     }
 
     /// Gives a scenario a cluster of `founders` at the newest level, without the special cases that
@@ -265,21 +258,12 @@ impl Plan {
         Plan {
             hosts: founders,
             founders,
-            is_old_format: false,
             grows_first: false,
-            level: jaco_model::level::NEWEST,
-            old_hosts: 0,
+            level: level::NEWEST,
             runs_ahead: false,
             has_hopeless: false,
             loses_data_host: false,
             ..self
         }
-    }
-
-    fn draw_versions(self, random: &mut Random) -> Plan {
-        let level =
-            if self.is_old_format || random.chance(500) { 1 } else { jaco_model::level::NEWEST };
-        let old_hosts = if level == 1 { [0, 1, 2, 3][random.weighted(&[3, 1, 1, 1])] } else { 0 };
-        Plan { level, old_hosts, runs_ahead: random.chance(150), ..self }
     }
 }

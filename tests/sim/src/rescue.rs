@@ -100,7 +100,7 @@ impl Plan {
             has_readers: false,
             clients: 3,
             think: (200 * MILLI, 1_500 * MILLI),
-            level: [5, level::NEWEST][random.weighted(&[1, 1])],
+            level: [level::FLOOR, level::NEWEST][random.weighted(&[1, 1])],
             ..self.with_plain_cluster(founders).until_rescue()
         }
     }

@@ -51,7 +51,7 @@ fn begin_cluster_backup(world: &mut World, host: HostId) {
     if process.leader.as_ref() != Some(&process.me) || process.volumes.cluster_backup.is_some() {
         return;
     }
-    let now = WallMs(process.cluster_now(clock).wall.0);
+    let now = WallMs(process.member.cluster_now(clock).wall.0);
     let Some(due) = due_cluster_backup(state, now) else { return };
     let end = world.now + world.random.between(1, 15) * SECOND;
     if let Some(process) = world.process_mut(host) {

@@ -76,7 +76,7 @@ pub(crate) fn settled_but_for_paths(world: &World) -> Result<(), String> {
     if let Some(node) = state.nodes.values().find(|node| !node.defects.is_empty()) {
         return Err(format!("invariant 283: {} still has {:?}", node.name, node.defects));
     }
-    if !world.ledger.is_time_right && state.feature_level() >= 2 {
+    if !world.ledger.is_time_right {
         return Err(format!("cluster time is {}", state.cluster_time()));
     }
     check_backups_ended(world).map_err(|what| format!("invariant 247: {what}"))?;

@@ -164,7 +164,7 @@ impl Ledger {
             return Err(format!("invariant 6: two states at index {index}"));
         }
         let before = self.states.range(..index).next_back().map_or(0, |(_, (_, before))| *before);
-        let is_step = state.feature_level() >= 2 && before > time + TIME_OFF_MAX;
+        let is_step = before > time + TIME_OFF_MAX;
         if before > time && !is_step {
             return Err(format!("invariant 25: cluster time goes back at index {index}"));
         }

@@ -89,7 +89,8 @@ impl World {
                 let input =
                     jaco_liveness_core::Input::ProbeReceived { from: sender, heartbeat: word };
                 let effects = process.cores.liveness.core.step(now, input);
-                let word = process.outgoing_heartbeat(now, process.cores.liveness.core.heartbeat());
+                let word =
+                    process.member.complete_heartbeat(now, process.cores.liveness.core.heartbeat());
                 steps.extend(process.cores.liveness.route(&mut process.member, now, effects));
                 self.run_steps(to, now, steps);
                 self.reply(to, from, op, Return::Probed(word));

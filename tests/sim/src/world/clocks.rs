@@ -2,14 +2,9 @@
 
 use super::World;
 use crate::event::{Event, HostId, Recovery};
-use crate::host::{Host, Process};
+use crate::host::Host;
 use crate::queue::SECOND;
-use jaco_kit_core::Now;
-use jaco_liveness_core::Heartbeat;
-use jaco_model::WallMs;
-use jaco_model::command::Envelope;
-use jaco_raft_core::Input;
-use jaco_wiring::{ClockSettings, Delivery};
+use jaco_wiring::ClockSettings;
 use std::time::Duration;
 
 /// Maximum skew that many clocks may have at once, in milliseconds. If cluster time followed them
@@ -27,7 +22,7 @@ impl World {
     /// Steps a wall clock by up to [`SKEW_MAX`], or by an hour or ten years.
     pub(crate) fn jump_clock(&mut self, host: HostId) {
         let is_synchronised = self.random.chance(500);
-        if may_jump_far(self, host) && self.random.chance(700) {
+        if may_jump_far(self) && self.random.chance(700) {
             let off = self.random.pick(&[HOUR, -HOUR, 10 * YEAR, -10 * YEAR]).unwrap_or(0);
             let time = self.random.between(SECOND, 20 * SECOND);
             self.after(time, Event::Recover(host, Recovery::Clock));
@@ -74,38 +69,8 @@ impl World {
     }
 }
 
-/// Allows a large jump for only one clock among three or more voters. Excludes hosts of the
-/// first release, which stamp entries with their own clock.
-fn may_jump_far(world: &World, host: HostId) -> bool {
+/// Allows a large jump for only one clock among three or more voters.
+fn may_jump_far(world: &World) -> bool {
     let is_quiet = world.ledger.newest.nodes.values().all(|node| node.leaving.is_none());
-    is_quiet
-        && !world.host(host).is_old
-        && !world.has_wrong_clock()
-        && world.ledger.members().voters.len() >= 3
-}
-
-/// Emulation of the first release, which uses only the local clock.
-impl Process {
-    pub(crate) fn cluster_now(&self, now: Now) -> Now {
-        if self.is_old { now } else { self.member.cluster_now(now) }
-    }
-
-    pub(crate) fn outgoing_heartbeat(&self, now: Now, heartbeat: Heartbeat) -> Heartbeat {
-        let heartbeat = self.member.complete_heartbeat(now, heartbeat);
-        if self.is_old { Heartbeat { clock: None, ..heartbeat } } else { heartbeat }
-    }
-
-    /// Restamps a proposal with the local clock if this daemon runs the first release.
-    pub(crate) fn stamp(&self, now: Now, delivery: Delivery) -> Delivery {
-        if !self.is_old {
-            return delivery;
-        }
-        let Delivery::Raft(Input::Propose { op, data }) = &delivery else { return delivery };
-        let own = jaco_wiring::decode(data).ok();
-        let own = own.map(|envelope| Envelope { at: WallMs(now.wall.0), ..envelope });
-        match own.and_then(|envelope| jaco_wiring::encode(&envelope, 1).ok()) {
-            Some(data) => Delivery::Raft(Input::Propose { op: *op, data }),
-            None => delivery,
-        }
-    }
+    is_quiet && !world.has_wrong_clock() && world.ledger.members().voters.len() >= 3
 }

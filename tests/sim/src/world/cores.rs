@@ -89,10 +89,7 @@ impl World {
             // An earlier step may have stopped the daemon.
             let Some(process) = self.alive_mut(incarnation) else { return };
             match step {
-                Step::Deliver(delivery) => {
-                    let delivery = process.stamp(now, *delivery);
-                    process.cores.push(delivery);
-                }
+                Step::Deliver(delivery) => process.cores.push(*delivery),
                 Step::Io(io) => self.io(host, now, io),
             }
         }
@@ -117,7 +114,7 @@ fn step(world: &mut World, host: HostId, core: usize) {
         };
         return handle_raft_effects(world, host, now, effects);
     }
-    let cluster_now = process.cluster_now(now);
+    let cluster_now = process.member.cluster_now(now);
     let shell = &mut *process.cores.all()[core];
     if shell.has_input() {
         trace.note(*at, &[1, host.number(), core as u64], || {

@@ -53,7 +53,8 @@ impl World {
             Io::Forward { op, to, data } => forward(self, incarnation, op, &to, data),
             Io::RequestReadIndex { op, to } => self.call(incarnation, op, &to, Call::Read),
             Io::Probe { op, to, heartbeat: beat } => {
-                let sent = self.process_mut(host).map(|own| own.outgoing_heartbeat(now, *beat));
+                let sent =
+                    self.process_mut(host).map(|own| own.member.complete_heartbeat(now, *beat));
                 self.call(incarnation, op, &to, Call::Probe(sent.unwrap_or_default()));
             }
             Io::NotifyRemoved(node) => send_removal_notice(self, host, node),

@@ -184,7 +184,6 @@ fn process(world: &mut World, now: Now, disk: &Disk, node: NodeId) -> Result<Pro
     let me = LocalMember { node: node.clone(), raft_id: disk.raft_id };
     Ok(Process {
         raft_id: disk.raft_id,
-        is_old: world.host_of(&node).is_some_and(|host| world.host(host).is_old),
         member: EffectRouter::new(now, me, start),
         cores: Cores::new(
             raft,
@@ -267,7 +266,7 @@ fn runtime_host(world: &World, node: &NodeId) -> RuntimeHost {
         cluster: world.cluster.clone(),
         address: host.map(|host| host.addresses.peer()).unwrap_or_default(),
         api_address: host.map(|host| host.addresses.api()).unwrap_or_default(),
-        version: "v0.1.0".to_owned(),
+        version: jaco_model::level::first_version(world.plan.level),
         reserved: Capacity::default(),
         labels: BTreeMap::new(),
     }
