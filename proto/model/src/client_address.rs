@@ -2,7 +2,6 @@
 //! replica's node (ADR 0031).
 
 use crate::entity::{MeshKind, Node};
-use crate::level;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
@@ -24,15 +23,13 @@ impl ClientOption {
     pub const PREFIX_MASK: [u8; 4] = [0xff, 0xff, 0x7f, 0xff];
 
     /// Returns the form that gets from one node to another, or `None` if neither does.
-    pub fn between(from: &Node, to: &Node, feature_level: u32) -> Option<ClientOption> {
+    pub fn between(from: &Node, to: &Node) -> Option<ClientOption> {
         if from.id == to.id {
             return Some(ClientOption::Plain);
         }
         match (from.facts.mesh.as_ref()?.kind, to.facts.mesh.as_ref()?.kind) {
             (_, MeshKind::Kernel) => Some(ClientOption::Plain),
-            (MeshKind::Userspace, MeshKind::Userspace) => {
-                (feature_level >= level::MASKED_CLIENT_OPTION).then_some(ClientOption::Masked)
-            }
+            (MeshKind::Userspace, MeshKind::Userspace) => Some(ClientOption::Masked),
             (MeshKind::Kernel, MeshKind::Userspace) => None,
         }
     }
@@ -62,10 +59,9 @@ mod tests {
     fn no_option_is_sent_to_a_tunnel_that_would_drop_it() {
         let kernel = node("k", MeshKind::Kernel);
         let [a, b] = ["a", "b"].map(|name| node(name, MeshKind::Userspace));
-        assert_eq!(ClientOption::between(&kernel, &a, 5), None);
-        assert_eq!(ClientOption::between(&b, &a, 4), None);
-        assert_eq!(ClientOption::between(&b, &a, 5), Some(ClientOption::Masked));
-        assert_eq!(ClientOption::between(&a, &a, 1), Some(ClientOption::Plain));
-        assert_eq!(ClientOption::between(&a, &kernel, 1), Some(ClientOption::Plain));
+        assert_eq!(ClientOption::between(&kernel, &a), None);
+        assert_eq!(ClientOption::between(&b, &a), Some(ClientOption::Masked));
+        assert_eq!(ClientOption::between(&a, &a), Some(ClientOption::Plain));
+        assert_eq!(ClientOption::between(&a, &kernel), Some(ClientOption::Plain));
     }
 }

@@ -44,8 +44,8 @@ use crate::entity::{
     FailingRoutes, ImagePin, Ipam, Leaving, Node, NodeFacts, NodeStatus, Object, ObjectUser,
     Origin, RevisionStatus, Rollout, Scope, SecretSetting, Slot,
 };
-use crate::level::{self, Feature};
-use crate::spec::{DeploymentSpec, EntrySettings};
+use crate::level;
+use crate::spec::DeploymentSpec;
 use crate::{
     ClusterId, DeploymentName, Fault, Generation, Identity, InstanceId, Millis, NodeId, NodeName,
     ReplicaId, RequestId, Revision, RunId, ServiceName, TokenId, WallMs,
@@ -213,12 +213,12 @@ pub enum Command {
     EstablishTrust(ClusterCaPem),
     /// Sets the address plan of a cluster that was created without one. Otherwise a no-op.
     EstablishAddresses(Ipam),
-    /// Raises the [feature level](crate::level). This is irreversible: from then on, only versions
+    /// Raises the [feature level](level). This is irreversible: from then on, only versions
     /// that support the level can be members.
     RaiseFeatureLevel {
         level: u32,
         /// The members' keys, as in [`Node::key`]. The leader adds them to the raise that reaches
-        /// [`level::MEMBER_KEYS`].
+        /// level 6.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         keys: BTreeMap<NodeId, String>,
     },
@@ -354,77 +354,39 @@ impl Command {
     }
 
     /// Returns the rules that apply to the command before its handler runs.
-    #[expect(clippy::too_many_lines, reason = "a table with one arm for each command")]
     pub fn describe(&self) -> Description<'_> {
         match self {
-            Command::Apply(apply) => user("apply").needing(level::needed_by(apply)),
-            Command::Rollback(Rollback { restore_data: Some(_), .. }) => {
-                user("rollback").since(level::DATA_UPGRADES, "a rollback with --restore-data")
+            Command::Apply(apply) if has_private_port(&apply.spec) => {
+                user("apply").since(level::PRIVATE_PORTS, "a private port")
             }
+            Command::Apply(_) => user("apply"),
             Command::Rollback(_) => user("rollback"),
             Command::Delete { .. } => user("delete"),
-            Command::EraseLogs { .. } => {
-                user("erase_logs").since(level::LOG_ERASURES, "removing kept logs")
-            }
+            Command::EraseLogs { .. } => user("erase_logs"),
             Command::Scale { .. } => user("scale"),
-            Command::Stop { .. } => user("stop").since(level::STOPPING, "stopping a service"),
-            Command::Start { .. } => user("start").since(level::STOPPING, "starting a service"),
+            Command::Stop { .. } => user("stop"),
+            Command::Start { .. } => user("start"),
             Command::Restart { .. } => user("restart"),
-            Command::ChangeRuns { .. } => user("change_runs").since(level::JOBS, "a run"),
-            Command::ChangeFollow { change: FollowChange::Approve { .. }, .. } => {
-                user("change_follow").since(level::APPROVALS, "an approval")
-            }
-            Command::ChangeFollow { .. } => user("change_follow").since(level::FOLLOWS, "a follow"),
-            Command::RecordSession { .. } => {
-                user("record_session").since(level::SESSIONS, "recording a session")
-            }
+            Command::ChangeRuns { .. } => user("change_runs"),
+            Command::ChangeFollow { .. } => user("change_follow"),
+            Command::RecordSession { .. } => user("record_session"),
             Command::IssueJoinToken { .. } => user("issue_join_token"),
-            Command::IssueToken(_) => user("issue_token").since(level::TOKENS, "a token"),
-            Command::RevokeToken { .. } => user("revoke_token").since(level::TOKENS, "a token"),
-            Command::RecordTokenUse => {
-                user("record_token_use").idempotent().since(level::TOKENS, "a token")
-            }
-            Command::Rekey(_) => user("rekey").since(level::REKEY, "a rekey"),
+            Command::IssueToken(_) => user("issue_token"),
+            Command::RevokeToken { .. } => user("revoke_token"),
+            Command::RecordTokenUse => user("record_token_use").idempotent(),
+            Command::Rekey(_) => user("rekey"),
             Command::RemoveNode { .. } => user("remove_node"),
             Command::RaiseFeatureLevel { .. } => user("raise_feature_level"),
-            Command::ManageNode { action: NodeAction::DrainWithData { .. }, .. } => {
-                user("manage_node").since(level::MOVES, "draining a node with its data")
-            }
-            Command::ManageNode { .. } => user("manage_node")
-                .since(level::MAINTENANCE, "cordoning, draining or labelling a node"),
-            Command::RemoveVolume { .. } => {
-                user("remove_volume").since(level::MAINTENANCE, "removing a volume")
-            }
+            Command::ManageNode { .. } => user("manage_node"),
+            Command::RemoveVolume { .. } => user("remove_volume"),
             // A node that has joined again adopts its own data.
-            Command::AdoptVolume { to, .. } => {
-                user("adopt_volume").or_node(to).since(level::LOST_DATA, "adopting a volume")
-            }
-            Command::ChangeSettings { set, .. }
-                if set.keys().any(|key| EntrySettings::is_key(key)) =>
-            {
-                user("change_settings").since(level::ENTRY, "the entry")
-            }
-            Command::ChangeSettings { set, .. }
-                if set.contains_key(crate::entity::ClusterMeta::DASHBOARD_DOMAIN) =>
-            {
-                user("change_settings").since(level::DASHBOARD, "a domain for the dashboard")
-            }
-            Command::ChangeSettings { set, remove } => {
-                let newer = set.keys().chain(remove).find_map(|key| level::needed_by_setting(key));
-                let oldest = Feature { level: level::SETTINGS, name: "changing cluster settings" };
-                user("change_settings").needing(newer.or(Some(oldest)))
-            }
-            Command::ChangeSecretSettings { .. } => {
-                user("change_secret_settings").since(level::SECRET_SETTINGS, "a secret setting")
-            }
-            Command::ChangeResource { change } => {
-                user("change_resource").needing(Some(change.feature()))
-            }
-            Command::ChangeData { change } => user("change_data").needing(Some(change.feature())),
-            Command::Resume => user("resume").since(level::RECOVERY, "resuming a cluster"),
-            Command::RecordBackup { node, .. } => {
-                user("record_backup").or_node(node).since(level::RECOVERY, "recording a backup")
-            }
+            Command::AdoptVolume { to, .. } => user("adopt_volume").or_node(to),
+            Command::ChangeSettings { .. } => user("change_settings"),
+            Command::ChangeSecretSettings { .. } => user("change_secret_settings"),
+            Command::ChangeResource { .. } => user("change_resource"),
+            Command::ChangeData { change } => user("change_data").needing(change.feature()),
+            Command::Resume => user("resume"),
+            Command::RecordBackup { node, .. } => user("record_backup").or_node(node),
 
             Command::InitCluster(_) => leader("init_cluster").deduplicated(),
             Command::Rescue(_) => leader("rescue"),
@@ -432,73 +394,44 @@ impl Command {
             // A join is deduplicated by its token.
             Command::JoinNode(_) => leader("join_node"),
             Command::RejoinNode { .. } => leader("rejoin_node"),
-            Command::RecordCertificate { key: None, .. } => leader("record_certificate"),
-            Command::RecordCertificate { key: Some(_), .. } => {
-                leader("record_certificate").since(level::MEMBER_KEYS, "listing a member's key")
-            }
+            Command::RecordCertificate { .. } => leader("record_certificate"),
             Command::EstablishTrust(_) => leader("establish_trust"),
             Command::EstablishAddresses(_) => leader("establish_addresses"),
             Command::ForgetNode { .. } => leader("forget_node"),
             Command::SetLiveness { .. } => leader("set_liveness"),
-            Command::SetPaths { .. } => {
-                leader("set_paths").since(level::BROKEN_PATHS, "a broken path")
-            }
-            Command::SetDefects { .. } => {
-                leader("set_defects").since(level::DEFECTS, "a defect of a node")
-            }
-            Command::Schedule { steps, .. } => {
-                leader("schedule").needing(steps.iter().find_map(Step::feature))
-            }
+            Command::SetPaths { .. } => leader("set_paths"),
+            Command::SetDefects { .. } => leader("set_defects"),
+            Command::Schedule { .. } => leader("schedule"),
             Command::Acme(_) => leader("acme"),
-            Command::ChangeIncidents { .. } => {
-                leader("change_incidents").since(level::INCIDENTS, "an alert")
-            }
-            Command::ChangeEntry { .. } => leader("change_entry").since(level::ENTRY, "the entry"),
-            Command::ReportFollow { .. } => {
-                leader("report_follow").since(level::FOLLOWS, "a follow")
-            }
-            Command::ChangeFollowedTag { .. } => {
-                leader("change_followed_tag").since(level::FOLLOWS, "following an image")
-            }
-            Command::SetClockBack { .. } => {
-                leader("set_clock_back").since(level::CLOCK_STEPS_BACK, "setting cluster time back")
-            }
+            Command::ChangeIncidents { .. } => leader("change_incidents"),
+            Command::ChangeEntry { .. } => leader("change_entry"),
+            Command::ReportFollow { .. } => leader("report_follow"),
+            Command::ChangeFollowedTag { .. } => leader("change_followed_tag"),
+            Command::SetClockBack { .. } => leader("set_clock_back"),
 
             Command::ReportNode { node: id, .. } => node("report_node", id),
             Command::Report { node: id, .. } => node("report", id),
-            Command::ConfirmRekey { node: id, .. } => {
-                node("confirm_rekey", id).since(level::REKEY, "a rekey")
-            }
-            Command::ReportRoutes { node: id, .. } => {
-                node("report_routes", id).since(level::FAILING_ROUTES, "recording a failing route")
-            }
-            Command::ReportRestart { node: id, .. } => {
-                node("report_restart", id).since(level::RESTART_EVENTS, "the event of a restart")
-            }
+            Command::ConfirmRekey { node: id, .. } => node("confirm_rekey", id),
+            Command::ReportRoutes { node: id, .. } => node("report_routes", id),
+            Command::ReportRestart { node: id, .. } => node("report_restart", id),
             Command::ReportLeaderLoss { node: id, .. } => node("report_leader_loss", id)
                 .since(level::LEADER_LOSS_EVENTS, "the events of a lost leader"),
-            Command::ReportExec { node: id, .. } => {
-                node("report_exec", id).since(level::JOBS, "a run")
-            }
+            Command::ReportExec { node: id, .. } => node("report_exec", id),
             Command::ReportData { node: id, report } => {
-                node("report_data", id).needing(Some(report.feature()))
+                node("report_data", id).needing(report.feature())
             }
-            Command::Witness { node: id, sight, .. } => {
-                node("witness", id).needing(sight.feature())
-            }
-            Command::ReportEntry { node: id, .. } => {
-                node("report_entry", id).since(level::ENTRY, "the entry")
-            }
-            Command::ReportClusterBackup { node: id, .. } => node("report_cluster_backup", id)
-                .since(level::CLUSTER_BACKUPS, "a backup schedule for the cluster"),
-            Command::ReportBackups { node: id, .. } => {
-                node("report_backups", id).since(level::RECOVERY, "recording a backup")
-            }
-            Command::ChangeKeyring { node: id, .. } => {
-                node("change_keyring", id).since(level::COMPOSE, "the content store")
-            }
+            Command::Witness { node: id, .. } => node("witness", id),
+            Command::ReportEntry { node: id, .. } => node("report_entry", id),
+            Command::ReportClusterBackup { node: id, .. } => node("report_cluster_backup", id),
+            Command::ReportBackups { node: id, .. } => node("report_backups", id),
+            Command::ChangeKeyring { node: id, .. } => node("change_keyring", id),
         }
     }
+}
+
+fn has_private_port(spec: &DeploymentSpec) -> bool {
+    let mut ports = spec.services.values().flat_map(|service| &service.ports);
+    ports.any(|port| port.options.is_private)
 }
 
 /// The purpose of a session.
@@ -536,18 +469,6 @@ impl NodeEvent {
             NodeEvent::IsolationRulesetReconciled => AuditType::IsolationRulesetReconciled,
             NodeEvent::RebalanceMoved => AuditType::RebalanceMoved,
             NodeEvent::RebalanceSkipped => AuditType::RebalanceSkipped,
-        }
-    }
-
-    const fn feature(self) -> Option<Feature> {
-        match self {
-            NodeEvent::IsolationUnavailable
-            | NodeEvent::IsolationSelfTestFailed
-            | NodeEvent::IsolationRulesetReconciled => None,
-            NodeEvent::RebalanceMoved | NodeEvent::RebalanceSkipped => Some(Feature {
-                level: level::REBALANCING,
-                name: "an audit event of the rebalancer",
-            }),
         }
     }
 }
@@ -677,7 +598,7 @@ pub enum Step {
     },
     /// Marks an instance to be drained, stopped and removed.
     Retire { instance: InstanceId },
-    /// Removes a slot that has no instance, or from feature level 6 only retired ones on down nodes.
+    /// Removes a slot that has no instance, or only retired ones on down nodes.
     RemoveReplica { replica: ReplicaId },
     /// Records the reason why a slot is waiting for an instance.
     Explain {
@@ -697,15 +618,6 @@ pub enum Step {
     Run { change: RunStep },
     /// Starts a backup of volumes, or advances or ends a backup, restore or move.
     Data { change: DataStep },
-}
-
-impl Step {
-    const fn feature(&self) -> Option<Feature> {
-        match self {
-            Step::Data { change } => change.feature(),
-            _ => None,
-        }
-    }
 }
 
 /// The result of a successful command. It is stored for a while, so that a retry gets the same

@@ -9,8 +9,6 @@ use crate::level::{self, Feature};
 use crate::{DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 
-const STANDBY: Feature = Feature { level: level::STANDBYS, name: "a standby" };
-
 /// A user's change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -48,25 +46,16 @@ pub enum DataChange {
 }
 
 impl DataChange {
-    pub(crate) fn feature(&self) -> Feature {
-        let (level, name) = match self {
-            DataChange::Promote(_) => (level::PROMOTIONS, "a promotion"),
-            DataChange::PromoteStandby { .. } => return STANDBY,
-            DataChange::Move(_) => (level::MOVES, "a move"),
+    pub(super) fn feature(&self) -> Option<Feature> {
+        match self {
             DataChange::Restore(NewRestore { backup, replay: Some(replay), .. })
                 if replay.wal_of == backup.id =>
             {
-                (level::REPLAY_OF_OWN_WAL, "a restore that leaves out a backup's later commits")
+                let name = "a restore that leaves out a backup's later commits";
+                Some(Feature { level: level::REPLAY_OF_OWN_WAL, name })
             }
-            DataChange::Restore(new) if new.replay.is_some() => {
-                (level::FREQUENT_BACKUPS, "a restore of PostgreSQL to a time between its backups")
-            }
-            DataChange::Restore(new) if !new.options.is_default() => {
-                (level::RESTORE_OPTIONS, "a restore with --skip-jobs or --overwrite")
-            }
-            _ => (level::VOLUME_BACKUPS, "a backup of volumes"),
-        };
-        Feature { level, name }
+            _ => None,
+        }
     }
 }
 
@@ -131,28 +120,6 @@ pub enum DataStep {
     Finish { operation: u64 },
     /// Places, replaces or promotes a standby.
     Standby { group: GroupKey, step: StandbyStep },
-}
-
-impl DataStep {
-    pub(crate) const fn feature(&self) -> Option<Feature> {
-        match self {
-            DataStep::Stop { .. } | DataStep::Finish { .. } => {
-                Some(Feature { level: level::MOVES, name: "a move" })
-            }
-            DataStep::Standby { step: StandbyStep::SwitchOver, .. } => Some(Feature {
-                level: level::PREVENTIVE_SWITCHOVERS,
-                name: "a move from a flapping node",
-            }),
-            DataStep::Standby { .. } => Some(STANDBY),
-            DataStep::ExpireService { .. } => {
-                Some(Feature { level: level::RETIRED_SERVICES, name: "a retired service" })
-            }
-            DataStep::BackUp { .. }
-            | DataStep::Fail { .. }
-            | DataStep::Switch { .. }
-            | DataStep::Expire(_) => None,
-        }
-    }
 }
 
 /// A node's report about its own operations and copies.
@@ -291,48 +258,15 @@ pub enum MoveReport {
 }
 
 impl DataReport {
-    pub(crate) fn feature(&self) -> Feature {
-        let level = match self {
-            DataReport::BackedUp { maintenance, .. } if !maintenance.forgotten.is_empty() => {
-                level::BACKUP_FINDINGS
-            }
-            DataReport::Damaged { .. } => level::BACKUP_FINDINGS,
-            DataReport::TargetWait { .. } => level::TARGET_WAITS,
-            DataReport::Upgraded { .. } => level::DATA_UPGRADES,
-            DataReport::Examined { .. } => level::INVENTORY,
-            DataReport::FrequentBackup { .. } => level::FREQUENT_BACKUPS,
-            DataReport::Move { .. } => return Feature { level: level::MOVES, name: "a move" },
-            DataReport::Settled { wal_as_of: Some(_), .. }
-            | DataReport::Standby {
-                step: StandbyReport::Diverged { wal_as_of: Some(_), .. },
-                ..
-            } => {
-                return Feature { level: level::WAL_TIMES, name: "the time of a standby's WAL" };
-            }
-            DataReport::Standby {
-                step:
-                    StandbyReport::Booted { .. } | StandbyReport::Resumed | StandbyReport::Judged { .. },
-                ..
-            } => return Feature { level: level::STANDBY_AGES, name: "the age of a standby" },
+    pub(super) fn feature(&self) -> Option<Feature> {
+        match self {
             DataReport::UncleanBoot { .. }
             | DataReport::Standby {
                 step: StandbyReport::Cloned { .. } | StandbyReport::NotCloned { .. },
                 ..
-            } => return Feature { level: level::UNCLEAN_BOOTS, name: "the clone of a standby" },
-            DataReport::Sync { .. }
-            | DataReport::Checked { .. }
-            | DataReport::Standby {
-                step: StandbyReport::WalDamaged | StandbyReport::FreshFiles { .. },
-                ..
-            } => return Feature { level: level::SYNC, name: "standby: sync" },
-            DataReport::Standby { .. }
-            | DataReport::Settled { .. }
-            | DataReport::Halted { .. }
-            | DataReport::Found { .. }
-            | DataReport::Marked { role: Role::Standby | Role::Diverged, .. } => return STANDBY,
-            _ => level::VOLUME_BACKUPS,
-        };
-        Feature { level, name: "a backup of volumes" }
+            } => Some(Feature { level: level::UNCLEAN_BOOTS, name: "the clone of a standby" }),
+            _ => None,
+        }
     }
 }
 

@@ -12,7 +12,7 @@ pub struct Description<'a> {
     /// The result is stored under the request id, so that a retry takes effect at most once. It is
     /// part of the state hash, so this never changes for a released command.
     pub is_deduplicated: bool,
-    /// The newest feature that the command uses; `None` if every level supports the command.
+    /// The newest feature that the command uses; `None` if the floor of levels has all of them.
     pub needs: Option<Feature>,
 }
 

@@ -13,7 +13,7 @@ pub enum IncidentChange {
     Open {
         problem: Problem,
         since: WallMs,
-        /// Ignored below [`crate::level::INCIDENT_CAUSES`].
+        /// Ignored below feature level 8.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         causes: Vec<IncidentCause>,
     },
@@ -21,11 +21,10 @@ pub enum IncidentChange {
     End { id: String, at: WallMs, summary: String },
     /// Records that a channel has accepted an alert.
     Record { id: String, channel: String, phase: IncidentPhase },
-    /// Records that the calls of the heartbeat with this value fail, or succeed again. There is no
-    /// heartbeat below [`crate::level::HEARTBEAT`].
+    /// Records that the calls of the heartbeat with this value fail, or succeed again.
     RecordHeartbeat { content: ContentId, failure: Option<String> },
     /// Removes an incident that has ended.
     Remove { id: String },
-    /// Replaces the promise of a deployment. No leader proposes it below [`crate::level::SURVIVAL`].
+    /// Replaces the promise of a deployment.
     SetPromise { deployment: DeploymentName, promise: Option<Promise> },
 }

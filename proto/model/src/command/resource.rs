@@ -3,7 +3,6 @@
 use crate::entity::{
     ClusterNetwork, Credential, CredentialKey, KeyringMember, ObjectKey, StoredImage,
 };
-use crate::level::{self, Feature};
 use crate::{ContentId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -20,7 +19,7 @@ pub enum ResourceChange {
         content: ContentId,
         /// Create a revision with the new value for each deployment that uses the object.
         roll: bool,
-        /// Put the new value into all retained revisions too. Requires feature level 6.
+        /// Put the new value into all retained revisions too.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         revoke: bool,
     },
@@ -44,29 +43,6 @@ pub enum ResourceChange {
     StoreCredential(Credential),
     /// Removes a credential if it exists.
     RemoveCredential(CredentialKey),
-}
-
-impl ResourceChange {
-    pub(super) const fn feature(&self) -> Feature {
-        match self {
-            ResourceChange::RotateObject { revoke: true, .. } => {
-                Feature { level: level::OBJECT_VERSIONS, name: "revoking earlier versions" }
-            }
-            ResourceChange::CreateObject { .. }
-            | ResourceChange::RotateObject { revoke: false, .. }
-            | ResourceChange::RemoveObject { .. }
-            | ResourceChange::CreateNetwork(_)
-            | ResourceChange::RemoveNetwork(_)
-            | ResourceChange::StoreImage(_)
-            | ResourceChange::RemoveImageName(_)
-            | ResourceChange::RemoveImages(_)
-            | ResourceChange::StoreCredential(_)
-            | ResourceChange::RemoveCredential(_) => Feature {
-                level: level::COMPOSE,
-                name: "a secret, config, network, image or credential of the cluster",
-            },
-        }
-    }
 }
 
 impl From<ResourceChange> for super::Command {

@@ -50,9 +50,8 @@ pub enum RunStep {
     /// Assigns a pending run to the replica in which its command runs.
     Assign { run: RunId, instance: InstanceId },
     /// Replaces the instance of a scheduled run that cannot have started by one on another node.
-    /// Needs [`crate::level::MOVING_RUNS`].
     Move { run: RunId, node: NodeId, slot: Slot },
-    /// Gives a command that cannot have started to another replica, from the same level on.
+    /// Gives a command that cannot have started to another replica.
     Reassign { run: RunId, instance: InstanceId },
     /// Records the reason why a run is still pending.
     Explain { run: RunId, waiting: Fault },

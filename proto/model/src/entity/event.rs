@@ -123,7 +123,7 @@ pub enum EventType {
     Node,
     Certificate,
     Run,
-    /// From [`crate::level::ALERT_EVENTS`] on.
+    /// From feature level 9 on.
     Alert,
 }
 

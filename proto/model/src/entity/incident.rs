@@ -22,7 +22,7 @@ pub struct Incident {
     /// The channels that have also accepted the end.
     pub ended_on: BTreeSet<String>,
     /// The causes when the incident was opened. Empty for most kinds, and below
-    /// [`crate::level::INCIDENT_CAUSES`].
+    /// feature level 8.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<IncidentCause>,
 }

@@ -44,7 +44,7 @@ pub struct Deployment {
     /// apply that finds the tag still there keeps the image that runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rejected_images: BTreeMap<String, String>,
-    /// Written by the leader, from [`crate::level::SURVIVAL`].
+    /// Written by the leader, from feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promise: Option<Promise>,
     /// The latest revision that began with data of another major version of PostgreSQL. An earlier one
@@ -52,7 +52,7 @@ pub struct Deployment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_changed_in: Option<Revision>,
     /// The time of the first revision, set when the history drops that, from
-    /// [`crate::level::FIRST_APPLY`].
+    /// feature level 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_applied_at: Option<WallMs>,
 }

@@ -1,8 +1,8 @@
 //! The details about the reasons why a replica or run waits or has ended.
 
-use crate::{ErrorCode, Fault, level};
+use crate::{ErrorCode, Fault};
 
-/// The only mark of a run that a stop has canceled below [`level::TYPED_FAULTS`].
+/// The only mark of a run that a stop has canceled in the stored data of 0.7.0 and before.
 const CANCELED_BY_STOP: &str = "its service was stopped";
 
 texts! {
@@ -27,12 +27,8 @@ marks! {
 
 impl Fault {
     /// Builds the cause of a run that `jaco stop` cancels.
-    pub fn canceled_by_stop(feature_level: u32) -> Fault {
-        let fault = Fault::new(ErrorCode::RunCanceled, CANCELED_BY_STOP);
-        if feature_level < level::TYPED_FAULTS {
-            return fault;
-        }
-        fault.with("reason", "stopped")
+    pub fn canceled_by_stop() -> Fault {
+        Fault::new(ErrorCode::RunCanceled, CANCELED_BY_STOP).with("reason", "stopped")
     }
 
     pub fn is_canceled_by_stop(&self) -> bool {

@@ -45,8 +45,4 @@ impl BasicAuth {
     pub fn is_legacy_hash(hash: &str) -> bool {
         hash.starts_with("$apr1$") || hash.starts_with("{SHA}")
     }
-
-    pub fn has_legacy_hash(&self) -> bool {
-        self.users.values().any(|hash| BasicAuth::is_legacy_hash(hash))
-    }
 }

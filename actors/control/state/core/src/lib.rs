@@ -6,6 +6,7 @@
 //!
 //! A change of behaviour in this crate needs a feature level, except in `lookups` and `invariants`.
 //! The other queries are in `jaco-queries` and `jaco-reports`, which the state machine cannot call.
+//! The rules of the levels that only a stored log still has are in `apply/replay`.
 //!
 //! Tested by `tests/state`, which also runs the scripts in `testdata`.
 
@@ -29,7 +30,7 @@ mod rules;
 mod snapshot;
 
 pub use apply::deploy::spec_hash::spec_hash;
-pub use apply::{Applied, apply, apply_members, require_scope};
+pub use apply::{Applied, apply, apply_members, preview_floor, require_scope};
 pub use deleted_deployment::DeletedDeployment;
 pub use free_blocks::FreeBlocks;
 pub use injected_bugs::{InjectedBug, inject_bug, is_injected};

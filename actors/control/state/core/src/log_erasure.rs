@@ -4,8 +4,8 @@
 use crate::State;
 use crate::store::Entity;
 use jaco_codec::impl_json;
+use jaco_model::DeploymentName;
 use jaco_model::entity::Lineage;
-use jaco_model::{DeploymentName, level};
 use serde::{Deserialize, Serialize};
 
 /// The last deletion of a deployment with its volumes.
@@ -51,9 +51,6 @@ impl State {
     }
 
     pub(crate) fn erase_logs(&mut self, deployment: &DeploymentName) {
-        if self.feature_level() < level::LOG_ERASURES {
-            return;
-        }
         self.put(LogErasure { deployment: deployment.clone(), before: self.position() });
         let erasures = self.log_erasures.clone();
         if erasures.len() > LogErasure::KEPT

@@ -6,9 +6,9 @@
 //! handled by other crates.
 
 use crate::State;
+use crate::apply::replay;
 use crate::entities::TABLES;
 use jaco_codec::{Json, impl_json};
-use jaco_model::level;
 use serde::{Deserialize, Serialize};
 
 /// The format of the first release. Older ones are only read.
@@ -73,13 +73,13 @@ impl_json!(Header, Versioned);
 
 impl State {
     /// Encodes the state. Below feature level 6 it uses the oldest format that can hold the state,
-    /// so that older nodes can read it. Equal states produce equal bytes.
+    /// as the releases of those levels did. Equal states produce equal bytes.
     pub fn to_sections(&self) -> Vec<Section> {
         let tables = TABLES.iter().map(|table| (table.since, (table.write)(self, table.section)));
         let tables: Vec<_> = tables.collect();
-        let is_sparse = self.feature_level() >= level::SPARSE_SNAPSHOTS;
+        let oldest = if self.predates(replay::SPARSE_SNAPSHOTS) { OLDEST_WRITTEN } else { SPARSE };
         let used = tables.iter().filter(|(_, section)| section.count > 0).map(|(since, _)| *since);
-        let format = used.fold(if is_sparse { SPARSE } else { OLDEST_WRITTEN }, u32::max);
+        let format = used.fold(oldest, u32::max);
         let header = Header { format, applied_index: self.applied_index };
         let first =
             [Section::encode(HEADER, [&header]), Section::encode(CLUSTER, self.cluster.as_deref())];

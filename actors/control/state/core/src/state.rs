@@ -1,5 +1,6 @@
 //! [`State`]: all entities, their indexes and basic lookups.
 
+use crate::apply::replay;
 use crate::deleted_deployment::DeletedDeployment;
 use crate::free_blocks::FreeBlocks;
 use crate::log_erasure::LogErasure;
@@ -19,7 +20,7 @@ use jaco_model::entity::{
 use jaco_model::spec::{DeploymentSpec, EntrySettings, ServiceMode, ServiceSpec};
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId,
-    ServiceName, TokenId, WallMs, level,
+    ServiceName, TokenId, WallMs,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -268,11 +269,9 @@ impl State {
         self.counters.get(key).map_or(0, |counter| counter.value)
     }
 
-    /// Returns the unused slot numbers of a service in ascending order. Below feature level 5,
-    /// numbers are never reused.
+    /// Returns the unused slot numbers of a service in ascending order.
     pub fn next_indexes(&self, key: &ServiceKey) -> impl Iterator<Item = u32> + use<> {
-        let is_used_again = self.feature_level() >= level::INDEX_REUSE;
-        let first = if is_used_again { 0 } else { self.index_counter(key) };
+        let first = if self.predates(replay::INDEX_REUSE) { self.index_counter(key) } else { 0 };
         let index = |replica: &Arc<Replica>| match replica.slot {
             Slot::Index(index) => Some(index),
             Slot::Node(_) => None,
@@ -284,9 +283,7 @@ impl State {
     /// Returns the generation at which a new slot starts, so that it does not repeat the instance
     /// ids of a removed slot.
     pub fn generation_before(&self, key: &ServiceKey, slot: &Slot) -> Generation {
-        let comes_back =
-            matches!(slot, Slot::Node(_)) || self.feature_level() >= level::INDEX_REUSE;
-        if !comes_back {
+        if replay::is_used_once(self, slot) {
             return Generation::default();
         }
         self.floors.get(key).map(|floor| floor.value).unwrap_or_default()

@@ -5,11 +5,12 @@
 //! matter. The hash detects divergence caused by bugs; it does not resist forged entities.
 
 use crate::State;
+use crate::apply::replay;
 use crate::entities::TABLES;
 use crate::store::Entity;
 use jaco_codec::Json;
+use jaco_model::Fault;
 use jaco_model::error::Facts;
-use jaco_model::{Fault, level};
 use serde::Serialize;
 
 /// Tag of the cluster metadata. The tags of entities are in their list.
@@ -45,7 +46,7 @@ impl DigestSum {
         level: u32,
         forget: impl FnOnce(&mut E),
     ) -> DigestSum {
-        if level < level::HASHED_ERROR_CODES {
+        if level < replay::HASHED_ERROR_CODES {
             return DigestSum::of(E::TAG, entity);
         }
         let mut entity = entity.clone();
@@ -82,7 +83,7 @@ pub(crate) fn forget_text(fault: &mut Fault) {
 /// Returns the function that reduces an error by whose details the state decides.
 pub(crate) fn keep_facts(facts: Facts, level: u32) -> impl Fn(&mut Fault) {
     move |fault| {
-        if level >= level::TYPED_FAULTS {
+        if level >= replay::TYPED_FAULTS {
             facts.reduce(fault);
         } else {
             forget_text(fault);

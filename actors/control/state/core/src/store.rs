@@ -1,6 +1,7 @@
 //! Entity storage: every write updates the map, its indexes and the state hash together.
 
 use crate::State;
+use crate::apply::replay;
 use crate::free_blocks::FreeBlocks;
 use crate::snapshot::{Section, SnapshotError};
 use crate::state_hash::{CLUSTER_TAG, DigestSum};
@@ -14,7 +15,7 @@ use std::sync::Arc;
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&mut WallMs);
 
 /// The place of a type in the state. The list in `entities` implements it.
-pub(crate) trait Stored: Json + PartialEq + Clone {
+pub(crate) trait Stored: Json + PartialEq + Clone + 'static {
     /// Identifies the type in the state hash. Must be unique and must never change.
     const TAG: u8;
     type Key: Ord + Clone;
@@ -65,7 +66,7 @@ impl Table {
             write: |state, name| Section::encode(name, E::map(state).values().map(Arc::as_ref)),
             read: |state, section| {
                 for entity in section.decode::<E>()? {
-                    state.put(entity);
+                    state.put_unchanged(entity);
                 }
                 Ok(())
             },
@@ -85,6 +86,12 @@ impl Table {
 impl State {
     /// Inserts or replaces an entity. Returns true if the state changed.
     pub(crate) fn put<E: Entity>(&mut self, entity: E) -> bool {
+        let Some(entity) = replay::as_stored(entity, self.feature_level()) else { return false };
+        self.put_unchanged(entity)
+    }
+
+    /// Like [`State::put`], for an entity that has the form of the feature level already.
+    fn put_unchanged<E: Entity>(&mut self, entity: E) -> bool {
         let key = entity.key();
         if let Some(old) = E::map(self).get(&key).cloned() {
             if *old == entity {
@@ -123,8 +130,6 @@ impl State {
             self.cluster.as_ref().is_none_or(|old| old.settings != cluster.settings);
         if has_new_settings {
             self.dashboard = crate::rules::traffic::dashboard::spec_of(&cluster.settings);
-        }
-        if has_new_settings || !is_same_level {
             self.entry_settings =
                 crate::rules::traffic::entry_settings::entry_settings_of(&cluster);
         }

@@ -292,11 +292,9 @@ fn client_address_warning(
 
 /// Names a node of the service to which some tunnel cannot carry the address of a client.
 fn lossy_tunnel(state: &State, service: &ServiceSpec) -> Option<String> {
-    let level = state.feature_level();
     let meshed = || state.nodes.values().filter(|node| node.facts.mesh.is_some());
     let mut targets = meshed().filter(|node| service.placement.admits(node));
-    let node =
-        targets.find(|to| meshed().any(|from| ClientOption::between(from, to, level).is_none()))?;
+    let node = targets.find(|to| meshed().any(|from| ClientOption::between(from, to).is_none()))?;
     Some(format!("the kernel of {} has no WireGuard", node.name))
 }
 

@@ -124,8 +124,7 @@ fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<
         is_local: instance.node == local.me,
         is_reserve: false,
         ready_since: instance.status.since,
-        client_option: nodes
-            .and_then(|(from, to)| ClientOption::between(from, to, state.feature_level())),
+        client_option: nodes.and_then(|(from, to)| ClientOption::between(from, to)),
     })
 }
 

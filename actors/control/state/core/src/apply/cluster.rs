@@ -13,16 +13,14 @@ pub(super) mod recovery;
 pub(super) mod rekey;
 pub(super) mod secret_settings;
 
-use super::Tx;
-use super::data::volume;
 use super::traffic::{address, entry, slot_address};
+use super::{Tx, replay};
 use jaco_model::command::{InitCluster, Reply};
-use jaco_model::entity::{AuditType, ClusterMeta, Ipam, Node, NodeStatus, SecretSetting};
+use jaco_model::entity::{AuditType, ClusterMeta, Ipam, Node, SecretSetting};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId, level};
 use node::invalid;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// Length of the spec hash key in hex digits.
 const HASH_KEY_DIGITS: usize = 64;
@@ -83,8 +81,7 @@ pub(super) fn raise_feature_level(
         return Err(Fault::new(ErrorCode::VersionSkew, message).with("hosts", old.join(",")));
     }
     if level > cluster.feature_level {
-        tx.state.check_member_keys(level, keys)?;
-        membership::list_keys(tx, keys);
+        replay::list_member_keys(tx, level, keys)?;
         let old_level = cluster.feature_level;
         set_level(tx, cluster, level);
         super::events::level_raised(tx, old_level);
@@ -95,10 +92,7 @@ pub(super) fn raise_feature_level(
 /// Stores a higher level, and backfills the data that lower levels do not record.
 pub(super) fn set_level(tx: &mut Tx<'_>, cluster: ClusterMeta, level: u32) {
     tx.state.put_cluster(ClusterMeta { feature_level: level, ..cluster });
-    backfill_down_times(tx);
-    volume::assign_all_owners(tx);
-    slot_address::allocate_all(tx);
-    super::jobs::runs::record_open_jobs(tx);
+    replay::backfill(tx);
     tx.events.push(Event::ClusterChanged);
     tx.audit(AuditType::FeatureLevelRaised, &[("level", level.to_string())]);
 }
@@ -160,7 +154,7 @@ pub(super) fn change_settings(
     tx.state.put_cluster(next);
     entry::on_settings_change(tx, entry_before.as_deref());
     cluster_backup::on_settings_change(tx, &cluster);
-    if tx.state.acme_settings() != acme_before {
+    if tx.state.acme_settings() != acme_before && !tx.state.predates(replay::SECRET_SETTINGS) {
         secret_settings::retry_failed_orders(tx);
     }
     if has_grown {
@@ -176,14 +170,4 @@ pub(super) fn change_settings(
         &[("settings", changed.collect::<Vec<_>>().join(" "))],
     );
     Ok(Reply::Done)
-}
-
-/// Sets `liveness_since` to the current time for down nodes that have no timestamp.
-fn backfill_down_times(tx: &mut Tx<'_>) {
-    let undated =
-        |node: &&Arc<Node>| node.status == NodeStatus::Down && node.liveness_since.is_none();
-    let undated: Vec<Arc<Node>> = tx.state.nodes.values().filter(undated).cloned().collect();
-    for node in undated {
-        tx.state.put(Node { liveness_since: Some(tx.now), ..node.as_ref().clone() });
-    }
 }

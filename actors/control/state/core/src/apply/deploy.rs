@@ -226,7 +226,7 @@ fn check_privileges(
     }
     let privileged_volumes = &BTreeSet::new();
     let candidate = Candidate { spec, images: Some(images), privileged_volumes };
-    tx.state.check_unprivileged_at(tx.state.feature_level(), candidate)
+    tx.state.check_unprivileged(candidate)
 }
 
 fn audit_privileged(tx: &mut Tx<'_>, request: &ApplyDeployment, revision: Revision) {

@@ -19,7 +19,7 @@ pub(super) use data::{
 };
 pub(super) use replica::{instance, instance_ended, unclean_stop, waiting};
 
-use super::Tx;
+use super::{Tx, replay};
 use jaco_model::entity::{ClusterEvent, EventId, EventType, Node, Rollout, RolloutState, Run};
 use jaco_model::{DeploymentName, Fault, NodeId, level};
 
@@ -54,9 +54,7 @@ pub(super) fn rollout(tx: &mut Tx<'_>, new: &Rollout) {
 pub(super) fn node(tx: &mut Tx<'_>, new: &Node) {
     let Some(old) = tx.state.nodes.get(&new.id).cloned() else { return };
     let mut changes = Vec::new();
-    if tx.state.feature_level() >= level::UPGRADE_EVENTS
-        && let Some(to) = version_change(&old.facts.version, &new.facts.version)
-    {
+    if let Some(to) = version_change(&old.facts.version, &new.facts.version) {
         changes.push((
             None,
             to,
@@ -93,7 +91,7 @@ fn version_change(old: &str, new: &str) -> Option<&'static str> {
 /// Records the end of an upgrade, once the level is stored. A new cluster rises from level 1.
 pub(super) fn level_raised(tx: &mut Tx<'_>, from: u32) {
     let to = tx.state.feature_level();
-    if from < level::EVENTS || to < level::UPGRADE_EVENTS {
+    if from < replay::EVENTS {
         return;
     }
     let message = format!("all nodes are upgraded: feature level raised from {from} to {to}");
@@ -108,9 +106,6 @@ pub(super) fn entry_moved(
     to: Option<&NodeId>,
     reason: &str,
 ) {
-    if tx.state.feature_level() < level::ENTRY_REACH {
-        return;
-    }
     let name = |id: &NodeId| tx.state.nodes.get(id).map(|node| node.name.clone());
     let (host, message) = match (from.and_then(name), to.and_then(name)) {
         (Some(old), Some(new)) => (new, format!("takes the entry from {old} ({reason})")),
@@ -135,11 +130,7 @@ pub(super) fn run(tx: &mut Tx<'_>, new: &Run) {
         instance: new.instance.clone(),
         host: new.host.clone(),
         from: from.map(|state| state.as_str().to_owned()),
-        run: if tx.state.feature_level() >= level::TYPED_FAULTS {
-            Some(new.id.clone())
-        } else {
-            None
-        },
+        run: Some(new.id.clone()),
         ..event(tx, EventType::Run, to, format!("{} {to}", new.id))
     };
     record(tx, caused_by(event, new.fault.as_ref()));
@@ -184,9 +175,6 @@ fn caused_by(event: ClusterEvent, cause: Option<&Fault>) -> ClusterEvent {
 
 /// Stores an event, and drops older ones if there are too many.
 fn record(tx: &mut Tx<'_>, event: ClusterEvent) {
-    if tx.state.feature_level() < level::EVENTS {
-        return;
-    }
     // A message can quote the output of a container.
     let kept = &event.message[..event.message.floor_char_boundary(MESSAGE_MAX)];
     let mark = if kept.len() < event.message.len() { "…" } else { "" };

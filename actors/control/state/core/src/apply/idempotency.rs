@@ -6,8 +6,8 @@
 use super::Tx;
 use crate::RequestRecord;
 use jaco_codec::Json;
+use jaco_model::Fault;
 use jaco_model::command::{Envelope, Reply};
-use jaco_model::{Fault, level};
 
 /// Maximum number of stored results.
 const RECORDS_KEPT: usize = 65_536;
@@ -51,12 +51,10 @@ pub(super) fn store_result(
     digest: String,
     result: &Result<Reply, Fault>,
 ) {
-    let keeps_receipt = tx.state.feature_level() >= level::RECEIPTS;
-    let receipt = if keeps_receipt { envelope.receipt.clone() } else { None };
     tx.state.put(RequestRecord {
         id: envelope.request_id,
         digest,
-        receipt,
+        receipt: envelope.receipt.clone(),
         result: result.clone(),
         index: tx.index,
         at: tx.now,

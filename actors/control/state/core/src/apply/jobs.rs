@@ -16,14 +16,14 @@
 
 pub(super) mod runs;
 
-use super::Tx;
 use super::deploy::restart::{request_replacement, slots};
+use super::{Tx, replay};
 use crate::{State, is_up_to_date};
 use jaco_model::entity::{
     Desired, Instance, InstanceState, Replica, RevisionRecord, Rollout, RunState,
 };
 use jaco_model::spec::{DeploymentSpec, JobSpec, Mount, MountKind, ServiceSpec};
-use jaco_model::{DeploymentName, ServiceName, level};
+use jaco_model::{DeploymentName, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -174,7 +174,7 @@ fn jobs<'a>(
     state: &State,
     record: &'a RevisionRecord,
 ) -> impl Iterator<Item = (&'a ServiceSpec, JobSpec)> + use<'a> {
-    let is_supported = state.feature_level() >= level::JOBS;
+    let is_supported = !state.predates(replay::JOBS);
     let services = record
         .spec
         .services

@@ -5,9 +5,8 @@
 //! handlers validate before they write. Scheduler steps and node reports are the exception: each
 //! item is validated separately, and a stale one is skipped with [`Event::Dropped`].
 //!
-//! Audit fields are part of the state hash, and below feature level 6 so are the messages and details
-//! of stored errors. Changing a text that those levels can produce makes nodes of different versions
-//! diverge. No handler may branch on the text of a stored error.
+//! Audit fields are part of the state hash. No handler may branch on the text of a stored error.
+//! [`replay`] has what differs for the entries of earlier releases.
 
 mod access;
 mod cluster;
@@ -17,6 +16,7 @@ mod events;
 mod follow;
 mod idempotency;
 mod jobs;
+pub(crate) mod replay;
 mod traffic;
 
 pub use access::authorize::require_scope;
@@ -63,6 +63,20 @@ pub fn apply(state: &mut State, index: u64, envelope: &Envelope) -> Applied {
     Applied { result, events }
 }
 
+/// Returns a state below the floor as the raise will leave it, whatever its members support.
+pub fn preview_floor(state: &State) -> State {
+    let floor = jaco_model::level::FLOOR;
+    let mut raised = state.clone();
+    let envelope = Envelope::offline(state.cluster_time(), Command::raise_level(floor));
+    let mut tx = Tx::begin(&mut raised, state.applied_index, &envelope);
+    if let Ok(meta) = tx.cluster() {
+        cluster::set_level(&mut tx, meta, floor);
+        data::groups::reconcile(&mut tx);
+    }
+    raised.update_upgraded_since();
+    raised
+}
+
 /// Applies a committed change of the raft configuration. `voters` are raft ids.
 pub fn apply_members(state: &mut State, index: u64, voters: &[u64]) -> Vec<Event> {
     state.applied_index = state.applied_index.max(index);
@@ -88,6 +102,7 @@ fn run_once(tx: &mut Tx<'_>, envelope: &Envelope) -> Result<Reply, Fault> {
         idempotency::DedupLookup::Duplicate(result) => result,
         idempotency::DedupLookup::New { digest } => {
             let result = run(tx, &envelope.command);
+            let result = result.map(|reply| replay::as_replied(reply, tx.state.feature_level()));
             idempotency::store_result(tx, envelope, digest, &result);
             result
         }

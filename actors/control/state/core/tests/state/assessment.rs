@@ -247,18 +247,14 @@ fn a_surplus_replica_does_not_make_a_deployment_with_a_failed_one_active() {
 }
 
 #[test]
-fn a_kill_for_memory_is_stored_and_an_event_only_from_its_feature_level_on() {
-    let kills = level::MEMORY_KILLS;
-    for (feature_level, is_stored) in [(kills - 1, false), (kills, true)] {
-        let mut shop = Shop::serving();
-        Arc::make_mut(shop.0.cluster.as_mut().unwrap()).feature_level = feature_level;
-        shop.report("web", Running, |report| report.memory_killed_at = Some(WallMs(START)));
-        let kill = shop.0.memory_kill_in(shop.0.instances.values().next().unwrap());
-        let mut events = shop.0.events.values();
-        let has_event = events.any(|event| event.message.contains("killed for lack of memory"));
-        assert_eq!((kill.is_some(), has_event), (is_stored, is_stored));
-        assert_eq!(shop.status(), (DeploymentStatus::Active, 1));
-    }
+fn a_kill_for_memory_is_stored_and_an_event() {
+    let mut shop = Shop::serving();
+    Arc::make_mut(shop.0.cluster.as_mut().unwrap()).feature_level = level::FLOOR;
+    shop.report("web", Running, |report| report.memory_killed_at = Some(WallMs(START)));
+    assert!(shop.0.memory_kill_in(shop.0.instances.values().next().unwrap()).is_some());
+    let mut events = shop.0.events.values();
+    assert!(events.any(|event| event.message.contains("killed for lack of memory")));
+    assert_eq!(shop.status(), (DeploymentStatus::Active, 1));
 }
 
 #[test]

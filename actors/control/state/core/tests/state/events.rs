@@ -1,10 +1,10 @@
 //! Events: their place in snapshots and the state hash, their texts and times, and which are kept.
 
 use crate::feature_level::raise_level;
-use crate::fixture::{Harness, START, add, apply_command, node, place, report, schedule, service};
+use crate::fixture::{Harness, START, add, apply_command, place, report, schedule, service};
 use jaco_fixtures as fixtures;
 use jaco_model::command::{
-    Command, DaemonEnd, DaemonRestart, IncidentChange, InstanceReport, Step,
+    Command, DaemonEnd, DaemonRestart, IncidentChange, InstanceReport, NodeEvent, Step,
 };
 use jaco_model::entity::{InstanceState, NodeFacts, NodeStatus};
 use jaco_model::exit::{Exit, MemoryKill, MemoryLimit, unclean_stop};
@@ -13,21 +13,25 @@ use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
 use jaco_state::State;
 
-fn with_shop(level: u32) -> Harness {
+fn with_shop() -> Harness {
     let mut harness = Harness::initialised();
-    raise_level(&mut harness, level);
+    raise_level(&mut harness, level::NEWEST);
     harness.run(apply_command("shop", vec![service("web", 1)])).expect("the spec is valid");
     harness
 }
 
 #[test]
-fn older_members_get_no_events() {
-    assert!(with_shop(5).state.events.is_empty());
+fn facts_cannot_replace_the_host_of_an_audit_event() {
+    let mut harness = with_shop();
+    let facts = [("host".to_owned(), "other".to_owned())].into();
+    let sight = NodeEvent::IsolationUnavailable;
+    harness.run(Command::Witness { node: "n1".into(), sight, facts }).unwrap();
+    assert_eq!(harness.state.audit().last().unwrap().payload["host"], "alpha");
 }
 
 #[test]
 fn events_are_in_the_snapshot_but_not_in_the_hash() {
-    let state = with_shop(level::EVENTS).state;
+    let state = with_shop().state;
     let mut sections = state.to_sections();
     assert!(!state.events.is_empty());
     assert_eq!(State::from_sections(&sections).unwrap().events, state.events);
@@ -37,7 +41,7 @@ fn events_are_in_the_snapshot_but_not_in_the_hash() {
 
 #[test]
 fn an_apply_says_that_it_begins_or_ends_a_maintenance() {
-    let mut harness = with_shop(level::MAINTENANCE_EVENTS);
+    let mut harness = with_shop();
     let page = Maintenance { status: 503, retry_after: Millis(0), body: None, allow: Vec::new() };
     for (maintenance, words) in [(Some(page), "begin maintenance"), (None, "end maintenance")] {
         let mut spec = fixtures::deployment("shop", &[service("web", 1)]);
@@ -51,7 +55,7 @@ fn an_apply_says_that_it_begins_or_ends_a_maintenance() {
 
 #[test]
 fn a_message_is_one_short_line() {
-    let mut harness = with_shop(level::EVENTS);
+    let mut harness = with_shop();
     let fault = Fault::new(ErrorCode::Unhealthy, format!("\u{1b}[2J\n{}", "ü".repeat(999)));
     let explain = Step::Explain { replica: "shop-web-0".into(), waiting: Some(fault) };
     harness.run(schedule(vec![add("shop", "web", 0), explain])).unwrap();
@@ -62,7 +66,7 @@ fn a_message_is_one_short_line() {
 
 #[test]
 fn an_unclean_stop_is_an_event_and_no_failure_of_the_instance() {
-    let mut harness = with_shop(level::UNCLEAN_STOPS);
+    let mut harness = with_shop();
     harness.run(schedule(vec![add("shop", "web", 0), place("shop-web-0", 1, "n1", 1)])).unwrap();
     let mut stopped = report("n1", &[("shop-web-0.g1", InstanceState::Stopped)], 0);
     let Command::Report { instances, .. } = &mut stopped else { panic!("not a report") };
@@ -79,11 +83,11 @@ fn an_unclean_stop_is_an_event_and_no_failure_of_the_instance() {
 
 #[test]
 fn a_condition_of_a_node_has_one_event_at_its_start_and_one_at_its_end() {
-    let mut harness = with_shop(level::EVENTS);
+    let mut harness = with_shop();
     let known = harness.state.events.len();
     for conditions in [&["disk_pressure"][..], &["disk_pressure"], &[]] {
         let conditions = conditions.iter().map(|condition| (*condition).to_owned()).collect();
-        let facts = Box::new(NodeFacts { conditions, ..node("n1", "alpha").facts });
+        let facts = Box::new(NodeFacts { conditions, ..harness.state.nodes["n1"].facts.clone() });
         let status = NodeStatus::Ready;
         harness.run(Command::ReportNode { node: "n1".into(), status, facts }).unwrap();
     }
@@ -97,7 +101,7 @@ fn a_condition_of_a_node_has_one_event_at_its_start_and_one_at_its_end() {
 const HOUR: u64 = 3_600_000;
 
 fn with_running_web() -> Harness {
-    let mut harness = with_shop(level::NEWEST);
+    let mut harness = with_shop();
     let steps = vec![add("shop", "web", 0), place("shop-web-0", 1, "n1", 1)];
     harness.run(schedule(steps)).expect("the steps are valid");
     report_web(&mut harness, InstanceState::Running, |_| {});
@@ -169,32 +173,26 @@ fn open_alert(harness: &mut Harness, kind: ProblemKind, subject: &str, deploymen
 
 #[test]
 fn the_events_of_an_alert_have_the_times_of_its_problem() {
-    for (level, expected) in [
-        (level::ALERT_EVENTS - 1, &[][..]),
-        (
-            level::ALERT_EVENTS,
-            &[(1_000, "disk_full began: it is bad"), (91_000, "disk_full ended after 1m30s: over")],
-        ),
-    ] {
-        let mut harness = with_shop(level);
-        harness.clock = HOUR;
-        open_alert(&mut harness, ProblemKind::DiskFull, "alpha", None);
-        let id = harness.state.incidents.get_min().unwrap().0.clone();
-        let at = WallMs(START + 91_000);
-        let end = IncidentChange::End { id: id.clone(), at, summary: "over".to_owned() };
-        let changes = vec![end.clone(), end, IncidentChange::Remove { id: id.clone() }];
-        harness.run(Command::ChangeIncidents { changes }).unwrap();
-        let events = harness.state.events.values();
-        let events = events.filter(|event| event.incident.as_ref() == Some(&id));
-        let events = events.map(|event| (event.ts.0 - START, event.message.as_str()));
-        assert_eq!(Vec::from_iter(events), expected);
-    }
+    let mut harness = with_shop();
+    harness.clock = HOUR;
+    open_alert(&mut harness, ProblemKind::DiskFull, "alpha", None);
+    let id = harness.state.incidents.get_min().unwrap().0.clone();
+    let at = WallMs(START + 91_000);
+    let end = IncidentChange::End { id: id.clone(), at, summary: "over".to_owned() };
+    let changes = vec![end.clone(), end, IncidentChange::Remove { id: id.clone() }];
+    harness.run(Command::ChangeIncidents { changes }).unwrap();
+    let events = harness.state.events.values();
+    let events = events.filter(|event| event.incident.as_ref() == Some(&id));
+    let events = events.map(|event| (event.ts.0 - START, event.message.as_str()));
+    let expected =
+        [(1_000, "disk_full began: it is bad"), (91_000, "disk_full ended after 1m30s: over")];
+    assert_eq!(Vec::from_iter(events), expected);
 }
 
 #[test]
 fn the_event_of_an_alert_names_its_subject() {
     use ProblemKind::{BackupFailed, CertificateExpiring, DiskFull, EntryDown, JobFailed};
-    let mut harness = with_shop(level::ALERT_EVENTS);
+    let mut harness = with_shop();
     for (kind, subject, deployment, service_host_domain) in [
         (DiskFull, "alpha", None, [None, Some("alpha"), None]),
         (EntryDown, "192.0.2.1", None, [None, None, None]),
@@ -214,7 +212,7 @@ fn the_event_of_an_alert_names_its_subject() {
 
 #[test]
 fn a_restart_has_its_events_once_and_with_their_own_times() {
-    let mut harness = with_shop(level::RESTART_EVENTS);
+    let mut harness = with_shop();
     harness.clock = HOUR;
     let at = |ms| WallMs(START + ms);
     for (end, started_at) in [

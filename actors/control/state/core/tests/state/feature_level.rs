@@ -1,9 +1,8 @@
 //! Tests that the feature level never decreases, and rises only if all nodes support it.
 
 use crate::fixture::{Harness, START, envelope, init, node};
-use jaco_model::command::{Command, NodeEvent, Reply};
+use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{NodeFacts, NodeStatus};
-use jaco_model::spec::{BasicAuth, RouteOptions, RouteSpec, TlsMode};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
 
@@ -21,6 +20,13 @@ fn report(version: &str) -> Command {
         status: NodeStatus::Ready,
         facts: Box::new(NodeFacts { version: version.to_owned(), ..node("n1", "alpha").facts }),
     }
+}
+
+/// Returns a cluster of one node at `level`.
+pub(crate) fn at_level(level: u32) -> Harness {
+    let mut harness = Harness::initialised();
+    raise_level(&mut harness, level);
+    harness
 }
 
 /// Upgrades the only node and raises the level.
@@ -61,45 +67,20 @@ fn the_automatic_raise_follows_a_clock_that_is_set_back() {
 }
 
 #[test]
-fn from_level_5_facts_cannot_replace_the_host_of_an_audit_event() {
+fn upgrades_are_events() {
     let mut harness = Harness::initialised();
-    for (level, host) in [(1, "other"), (5, "alpha")] {
-        raise_level(&mut harness, level);
-        let facts = [("host".to_owned(), "other".to_owned())].into();
-        let sight = NodeEvent::IsolationUnavailable;
-        harness.run(Command::Witness { node: "n1".into(), sight, facts }).unwrap();
-        assert_eq!(harness.state.audit().last().unwrap().payload["host"], host);
-    }
-}
-
-#[test]
-fn route_options_that_an_older_node_would_ignore_need_level_6() {
-    let auth = BasicAuth { forward_preflights: true, ..BasicAuth::default() };
-    for options in [
-        RouteOptions { matches_exactly: true, ..RouteOptions::default() },
-        RouteOptions { basic_auth: Some(auth), ..RouteOptions::default() },
-    ] {
-        let mut spec = jaco_fixtures::deployment("shop", &[]);
-        let route = jaco_fixtures::route("a.example.com", "/a", TlsMode::Off);
-        spec.routes.push(RouteSpec { options, ..route });
-        assert_eq!(jaco_fixtures::apply(spec).describe().needs.unwrap().level, 6);
-    }
-}
-
-#[test]
-fn from_level_8_upgrades_are_events() {
-    let mut harness = Harness::initialised();
-    raise_level(&mut harness, 7);
+    raise_level(&mut harness, 9);
     let known = harness.state.events.len();
-    raise_level(&mut harness, 8);
-    for version in ["v0.8.10", "v0.8.10", "v0.8.9"] {
+    raise_level(&mut harness, 10);
+    for version in ["v0.10.10", "v0.10.10", "v0.10.9"] {
         harness.run(report(version)).unwrap();
     }
     let messages = harness.state.events.values().skip(known).map(|event| event.message.as_str());
     let expected = [
-        "all nodes are upgraded: feature level raised from 7 to 8",
-        "upgraded from v0.8.0 to v0.8.10",
-        "downgraded from v0.8.10 to v0.8.9",
+        "upgraded from v0.9.0 to v0.10.0",
+        "all nodes are upgraded: feature level raised from 9 to 10",
+        "upgraded from v0.10.0 to v0.10.10",
+        "downgraded from v0.10.10 to v0.10.9",
     ];
     assert_eq!(Vec::from_iter(messages), expected);
 }

@@ -23,7 +23,7 @@ fn the_first_apply_outlasts_the_history_but_not_a_deletion() {
     assert!(oldest_kept > first);
     assert_eq!(harness.state.deployments["shop"].first_applied_at, None);
 
-    raise_level(&mut harness, level::FIRST_APPLY);
+    raise_level(&mut harness, level::FLOOR);
     assert_eq!(apply_many(&mut harness), (oldest_kept, oldest_kept));
     let last = harness.state.current(&"shop".into()).unwrap().applied_at;
 

@@ -6,7 +6,7 @@ use crate::script::{Line, command};
 use jaco_model::command::Command;
 use jaco_model::entity::InstanceState::{Pulling, Running};
 use jaco_model::spec::{BackupSpec, Capture, NetworkSpec, PortMode, PortSpec, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, level};
 use jaco_state::State;
 
 /// Returns a state with two replicas on one node.
@@ -76,11 +76,11 @@ fn every_index_has_a_hash_of_its_own() {
 
 /// Returns a state at `level` in which every type that can hold an error has one. Some of them date
 /// from before the raise.
-fn with_errors(level: u32) -> State {
+pub(crate) fn with_errors(level: u32) -> State {
     harness_with_errors(level).state
 }
 
-fn harness_with_errors(level: u32) -> Harness {
+pub(crate) fn harness_with_errors(level: u32) -> Harness {
     let mut harness = crate::snapshot::harness_after(usize::MAX, true);
     raise_level(&mut harness, level);
     let script = "report n1 blog-web-0.g1=failed
@@ -101,7 +101,7 @@ fn harness_with_errors(level: u32) -> Harness {
 }
 
 /// Returns the hash after `from` is replaced by `to` in one section of the state's snapshot.
-fn hash_after(state: &State, section: &str, (from, to): (&str, &str)) -> [u8; 32] {
+pub(crate) fn hash_after(state: &State, section: &str, (from, to): (&str, &str)) -> [u8; 32] {
     let mut sections = state.to_sections();
     let section = sections
         .iter_mut()
@@ -114,60 +114,8 @@ fn hash_after(state: &State, section: &str, (from, to): (&str, &str)) -> [u8; 32
 }
 
 #[test]
-fn from_level_6_only_the_code_of_an_error_is_hashed() {
-    let reword = (r#""message":""#, r#""message":"alas, "#);
-    for level in [1, 5, 6] {
-        let state = with_errors(level);
-        assert_eq!(State::from_sections(&state.to_sections()).unwrap().hash(), state.hash());
-        // Revisions record their failure from level 5.
-        let revisions = (level > 1).then_some("revisions");
-        for section in
-            ["replicas", "instances", "rollouts", "requests"].into_iter().chain(revisions)
-        {
-            let is_same = hash_after(&state, section, reword) == state.hash();
-            assert_eq!(is_same, level == 6, "{section} at level {level}");
-        }
-        let add_hint = (r#""details":{"#, r#""details":{"advice":"try again","#);
-        assert_eq!(hash_after(&state, "requests", add_hint) == state.hash(), level == 6);
-        let recode = (r#""code":"internal""#, r#""code":"conflict""#);
-        assert_ne!(hash_after(&state, "instances", recode), state.hash(), "level {level}");
-    }
-}
-
-/// Returns the hash at `level` of a state whose instance has failed with `fault` at level 7.
-fn hash_with_fault(level: u32, fault: Fault) -> [u8; 32] {
-    let mut harness = harness_with_errors(7);
-    let mut sections = harness.state.to_sections();
-    let stored = r#"{"code":"internal","message":"it crashed"}"#;
-    let changed = serde_json::to_string(&fault).expect("a fault is JSON");
-    for section in &mut sections {
-        let text = String::from_utf8_lossy(&section.bytes);
-        section.bytes = text.replace(stored, &changed).into_bytes();
-    }
-    harness.state = State::from_sections(&sections).expect("the snapshot is valid");
-    if level > 7 {
-        raise_level(&mut harness, level);
-    }
-    let restored = State::from_sections(&harness.state.to_sections());
-    assert_eq!(restored.expect("the snapshot is valid").hash(), harness.state.hash());
-    harness.state.hash()
-}
-
-#[test]
-fn from_level_8_the_details_by_which_the_state_decides_are_hashed() {
-    let fault = |message: &str| Fault::new(ErrorCode::VolumeWaiting, message);
-    for level in [7, 8] {
-        let hash = hash_with_fault(level, fault("gone").with_missing_volume("a"));
-        let other_volume = fault("gone").with_missing_volume("b");
-        assert_eq!(hash_with_fault(level, other_volume) == hash, level == 7);
-        let reworded = fault("lost").with_missing_volume("a").with_host("n1").with("hint", "wait");
-        assert_eq!(hash_with_fault(level, reworded), hash);
-    }
-}
-
-#[test]
-fn the_details_of_a_refusal_by_the_state_machine_are_not_hashed_at_level_8() {
-    let state = with_errors(8);
+fn the_details_of_a_refusal_by_the_state_machine_are_not_hashed() {
+    let state = with_errors(level::NEWEST);
     let add_user = (r#""details":{"#, r#""details":{"by":"web","#);
     assert_eq!(hash_after(&state, "requests", add_user), state.hash());
 }

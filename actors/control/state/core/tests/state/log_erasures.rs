@@ -25,7 +25,7 @@ fn apply_and_delete(harness: &mut Harness, name: &str, volumes: bool) {
 fn only_a_deletion_with_volumes_is_recorded_and_only_from_its_level() {
     let mut harness = Harness::initialised();
     apply_and_delete(&mut harness, "shop", true);
-    raise_level(&mut harness, level::LOG_ERASURES);
+    raise_level(&mut harness, level::FLOOR);
     apply_and_delete(&mut harness, "shop", false);
     assert!(harness.state.log_erasures.is_empty());
     apply_and_delete(&mut harness, "shop", true);
@@ -37,7 +37,7 @@ fn only_a_deletion_with_volumes_is_recorded_and_only_from_its_level() {
 #[test]
 fn the_oldest_record_makes_room() {
     let mut harness = Harness::initialised();
-    raise_level(&mut harness, level::LOG_ERASURES);
+    raise_level(&mut harness, level::FLOOR);
     let mut state = harness.state;
     let names = (0..LogErasure::KEPT).map(|number| format!("a{number}"));
     for name in ["oldest".to_owned()].into_iter().chain(names) {
@@ -56,7 +56,7 @@ fn logs_alone_are_erased_only_while_their_deployment_is_gone() {
     let [apply, delete, _] = commands("shop", true);
     let erase = Command::EraseLogs { deployment: "shop".into() };
     assert_eq!(harness.run(delete.clone()).unwrap_err().code, ErrorCode::DeploymentNotFound);
-    raise_level(&mut harness, level::LOG_ERASURES);
+    raise_level(&mut harness, level::FLOOR);
     assert_eq!(harness.run(delete).unwrap_err().code, ErrorCode::DeploymentNotFound);
     harness.run(erase.clone()).unwrap();
     let erased_at = harness.state.position();

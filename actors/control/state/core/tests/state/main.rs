@@ -15,6 +15,7 @@ mod hashing;
 mod limits;
 mod log_erasures;
 mod properties;
+mod replay;
 mod resources;
 mod rotations;
 mod runs;

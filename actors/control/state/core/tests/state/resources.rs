@@ -124,7 +124,7 @@ fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
 #[test]
 fn a_rollback_restores_an_earlier_version_unless_it_was_revoked() {
     let mut harness = with_one_of_each();
-    raise_level(&mut harness, level::OBJECT_VERSIONS);
+    raise_level(&mut harness, level::FLOOR);
     let mut rotate_and_roll_back = |content: &str, revoke| {
         let (key, content) = (key(None), content.into());
         change(&mut harness, ResourceChange::RotateObject { key, content, roll: true, revoke })

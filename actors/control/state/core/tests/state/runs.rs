@@ -15,7 +15,7 @@ use jaco_model::entity::{
 use jaco_model::spec::{
     Hook, JobSpec, RestartCondition, RunOptions, Schedule, ServiceMode, ServiceSpec,
 };
-use jaco_model::{ErrorCode, Fault, Revision, RunId, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Revision, RunId, WallMs};
 use jaco_queries::{Claim, Writer};
 use jaco_reports::{schedule_problem, shown_run};
 use jaco_state::State;
@@ -175,7 +175,7 @@ pub(crate) fn summary(state: &State) -> String {
 /// Returns a cluster in which `db` and the disabled `tool` write to one directory.
 fn database() -> Harness {
     let mut harness = Harness::initialised();
-    raise_level(&mut harness, level::JOBS);
+    raise_level(&mut harness, 6);
     let [db, tool] = ["db", "tool"].map(|name| {
         let mut service = fixture::service(name, 1);
         service.container.mounts.push(jaco_fixtures::bind("/srv/pg"));
@@ -187,7 +187,7 @@ fn database() -> Harness {
     harness
 }
 
-fn place_replica(harness: &mut Harness) {
+pub(crate) fn place_replica(harness: &mut Harness) {
     let steps = vec![fixture::add("shop", "db", 0), fixture::place("shop-db-0", 1, "n1", 1)];
     harness.run(fixture::schedule(steps)).unwrap();
 }
@@ -293,7 +293,7 @@ fn a_run_that_has_or_may_have_started_is_not_missed() {
 #[test]
 fn a_command_that_dies_with_its_replica_says_so() {
     let mut harness = Harness::initialised();
-    raise_level(&mut harness, level::JOBS);
+    raise_level(&mut harness, 6);
     let mut db = fixture::service("db", 1);
     set(&mut db, "exec", "tidy");
     harness.run(fixture::apply_command("shop", vec![db])).unwrap();
@@ -313,32 +313,6 @@ fn a_command_that_dies_with_its_replica_says_so() {
     }
     let text = summary(&harness.state);
     assert!(text.contains("exited with code 137; its replica was replaced or stopped"), "{text}");
-}
-
-#[test]
-fn a_command_that_answers_sigterm_with_0_has_failed_from_level_7() {
-    for (feature_level, result) in [(level::JOBS, "succeeded"), (level::CAUSES_OF_ENDS, "failed")] {
-        let mut harness = Harness::initialised();
-        raise_level(&mut harness, feature_level);
-        let mut db = fixture::service("db", 1);
-        set(&mut db, "exec", "tidy");
-        harness.run(fixture::apply_command("shop", vec![db])).unwrap();
-        place_replica(&mut harness);
-        let run = RunId::from("shop-db.run1");
-        let schedule =
-            ScheduleKey { deployment: "shop".into(), service: "db".into(), name: "tidy".into() };
-        let fault = Fault::new(ErrorCode::Stopped, "exited with code 0 after SIGTERM");
-        let report = ExecReport::Ended { exit_code: Some(0), fault: Some(fault) };
-        for command in [
-            fixture::report("n1", &[("shop-db-0.g1", InstanceState::Running)], 0),
-            change(RunChange::RunSchedule { schedule }),
-            step(RunStep::Assign { run: run.clone(), instance: fixture::instance("shop-db-0.g1") }),
-            Command::ReportExec { node: "n1".into(), run: run.clone(), report },
-        ] {
-            harness.run(command).unwrap();
-        }
-        assert_eq!(harness.state.runs[&run].state.as_str(), result);
-    }
 }
 
 #[test]

@@ -6,7 +6,6 @@ use crate::golden::testdata;
 use crate::script::{Line, command};
 use jaco_fixtures::golden;
 use jaco_model::command::Command;
-use jaco_model::level;
 use jaco_state::{Section, SnapshotError, State};
 use std::assert_matches;
 
@@ -141,7 +140,7 @@ fn format_7_is_unchanged() {
 #[test]
 fn format_8_omits_empty_sections() {
     let mut harness = crate::resources::with_one_of_each();
-    raise_level(&mut harness, level::SPARSE_SNAPSHOTS);
+    raise_level(&mut harness, 6);
     let mut sections = check_golden("snapshot-v8.golden", &harness.state);
     assert!(sections.iter().all(|section| section.count > 0), "a section is empty");
     sections[2].name = "backups".to_owned();
@@ -152,7 +151,7 @@ fn format_8_omits_empty_sections() {
 #[test]
 fn format_8_holds_every_section_of_format_5() {
     let mut harness = harness_after(usize::MAX, true);
-    raise_level(&mut harness, level::SPARSE_SNAPSHOTS);
+    raise_level(&mut harness, 6);
     assert_eq!(State::from_sections(&harness.state.to_sections()).unwrap(), harness.state);
 }
 

@@ -1,11 +1,11 @@
 //! Opens and ends incidents, and records the delivery of their alerts.
 
 use super::node::unknown_node;
-use crate::apply::{Tx, events};
+use crate::apply::{Tx, events, replay};
 use jaco_model::command::{IncidentChange, LeaderLoss, Reply};
 use jaco_model::entity::{Deployment, Incident, Promise};
 use jaco_model::view::{Problem, ProblemKind};
-use jaco_model::{DeploymentName, Fault, NodeId, WallMs, level};
+use jaco_model::{DeploymentName, Fault, NodeId, WallMs};
 
 pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> Reply {
     for (position, change) in changes.iter().enumerate() {
@@ -18,9 +18,7 @@ pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> R
                     // A rescue or restore can use a log index again, but in a new epoch.
                     let id = format!("{}-{}-{position}", tx.state.lineage().epoch, tx.index);
                     let mut incident = Incident::new(id, problem.clone(), tx.now.min(*since));
-                    if tx.state.feature_level() >= level::INCIDENT_CAUSES {
-                        incident.causes.clone_from(causes);
-                    }
+                    incident.causes.clone_from(causes);
                     events::alert_began(tx, &incident);
                     tx.state.put(incident);
                 }
@@ -99,7 +97,7 @@ fn set_promise(tx: &mut Tx<'_>, name: &DeploymentName, mut promise: Option<Promi
 /// Records that a user has applied the files that an automatic rollback restored. That creates no
 /// revision, but ends the problem of the failed rollout.
 pub(in crate::apply) fn acknowledge_rollback(tx: &mut Tx<'_>, name: &DeploymentName) {
-    if tx.state.feature_level() >= level::INCIDENTS
+    if !tx.state.predates(replay::INCIDENTS)
         && let Some(deployment) = tx.state.deployments.get(name)
         && tx.state.unacknowledged_rollback(deployment).is_some()
     {

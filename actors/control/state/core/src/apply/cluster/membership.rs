@@ -9,11 +9,11 @@
 //! ```
 
 use super::node::{invalid, unknown_node};
-use crate::apply::Tx;
 use crate::apply::data::{directories, lost_data, pinned, volume};
 use crate::apply::deploy::report::end_instance;
 use crate::apply::deploy::restart;
 use crate::apply::traffic::address;
+use crate::apply::{Tx, replay};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::command::{JoinNode, Reply};
 use jaco_model::entity::{
@@ -21,8 +21,7 @@ use jaco_model::entity::{
     NodeStatus, Tombstone,
 };
 use jaco_model::event::Event;
-use jaco_model::{ErrorCode, Fault, Millis, NodeId, NodeName, WallMs, level};
-use std::collections::BTreeMap;
+use jaco_model::{ErrorCode, Fault, Millis, NodeId, NodeName, WallMs};
 
 /// Time for which a node may retry a join whose response was lost.
 const RETRY_WINDOW: Millis = Millis::secs(15 * 60);
@@ -332,17 +331,6 @@ pub(in crate::apply) fn record_certificate(
     Ok(Reply::Done)
 }
 
-/// Lists the keys of the members that joined below [`level::MEMBER_KEYS`].
-pub(in crate::apply) fn list_keys(tx: &mut Tx<'_>, keys: &BTreeMap<NodeId, String>) {
-    for (id, key) in keys {
-        if let Some(member) = tx.state.nodes.get(id).filter(|member| member.key.is_none()).cloned()
-        {
-            tx.state.put(Node { key: Some(key.clone()), ..member.as_ref().clone() });
-            tx.events.push(Event::NodeChanged(id.clone()));
-        }
-    }
-}
-
 pub(in crate::apply) fn establish_trust(
     tx: &mut Tx<'_>,
     trust: &ClusterCaPem,
@@ -377,7 +365,7 @@ pub(in crate::apply) fn set_liveness(
     member.liveness_epoch = epoch;
     // A recovered node becomes ready through its own report.
     member.status = if up { NodeStatus::Joining } else { NodeStatus::Down };
-    if tx.state.feature_level() >= level::LIVENESS_TIMES {
+    if !tx.state.predates(replay::LIVENESS_TIMES) {
         member.liveness_since = Some(tx.now);
         if !up {
             member.steadiness.record_down(tx.now);

@@ -7,7 +7,7 @@ use crate::apply::traffic::address;
 use jaco_model::command::{DaemonRestart, NodeEvent, Reply};
 use jaco_model::entity::{BrokenPath, Defect, Defects, NodeFacts, NodeStatus};
 use jaco_model::event::Event;
-use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_model::{ErrorCode, Fault, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(in crate::apply) fn report_node(
@@ -28,7 +28,7 @@ pub(in crate::apply) fn report_node(
     }
     let lacked_engine = node.lacks_engine();
     node.facts = facts.clone();
-    if node.lacks_engine() != lacked_engine && tx.state.feature_level() >= level::ENGINE_TIMES {
+    if node.lacks_engine() != lacked_engine {
         node.engine_since = Some(tx.now);
     }
     crate::apply::events::node(tx, &node);
@@ -104,8 +104,7 @@ pub(in crate::apply) fn record_node_event(
 ) -> Result<Reply, Fault> {
     let Some(node) = tx.state.nodes.get(id) else { return Err(unknown_node(id)) };
     let host = ("host", node.name.to_string());
-    let keeps_host = tx.state.feature_level() >= level::VERIFIED_AUDIT_HOST;
-    let facts = facts.iter().filter(|(key, _)| !(keeps_host && *key == "host"));
+    let facts = facts.iter().filter(|(key, _)| *key != "host");
     let facts = facts.map(|(key, value)| (key.as_str(), value.clone()));
     let facts: Vec<_> = std::iter::once(host).chain(facts).collect();
     tx.audit(sight.audit_type(), &facts);

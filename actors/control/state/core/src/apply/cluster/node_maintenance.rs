@@ -43,8 +43,7 @@ pub(in crate::apply) fn manage(
         }
         NodeAction::DrainWithData { drain, moves } => {
             start_moves(tx, &member, *drain, moves)?;
-            node.drains_data =
-                tx.state.feature_level() >= jaco_model::level::PREVENTIVE_SWITCHOVERS;
+            node.drains_data = true;
             facts.push(("with_data", "true".to_owned()));
             begin_drain(tx, &mut node, *drain, &mut facts)
         }

@@ -9,12 +9,11 @@
 //! Tested by the scheduler's `tests/scheduler/project_groups/observed.rs`.
 
 use super::retired_services;
-use crate::apply::Tx;
+use crate::apply::{Tx, replay};
 use crate::{ServiceKey, State};
 use jaco_model::entity::{Instance, RevisionRecord};
-use jaco_model::name::repository;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
-use jaco_model::{Revision, ServiceName, level};
+use jaco_model::{Revision, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -23,12 +22,9 @@ pub(in crate::apply) fn inherited(state: &State, spec: &DeploymentSpec) -> BTree
     let Some(current) = state.current(&spec.name) else { return BTreeSet::new() };
     let has_volumes = |service: &&ServiceSpec| {
         let Some(old) = current.spec.services.get(&service.name) else { return false };
-        if service.has_explicit_start_first() || !is_listed(current, &service.name) {
-            return false;
-        }
-        // The earlier levels guess from the name of the image.
-        state.feature_level() >= level::REPORTED_VOLUMES
-            || repository(&old.container.image) == repository(&service.container.image)
+        !service.has_explicit_start_first()
+            && is_listed(current, &service.name)
+            && !replay::presumes_no_volumes(state, old, service)
     };
     spec.services.values().filter(has_volumes).map(|service| service.name.clone()).collect()
 }
@@ -38,7 +34,7 @@ pub(in crate::apply) fn inherited(state: &State, spec: &DeploymentSpec) -> BTree
 pub(in crate::apply) fn record(tx: &mut Tx<'_>, instance: &Instance) {
     let mut records =
         Vec::from_iter(tx.state.revision(&instance.deployment, instance.revision).cloned());
-    if tx.state.feature_level() >= level::RETIRED_SERVICES
+    if !tx.state.predates(replay::RETIRED_SERVICES)
         && let Some(current) = tx.state.current(&instance.deployment)
         && current.hashes.get(&instance.service) == Some(&instance.spec_hash)
     {
@@ -61,7 +57,7 @@ pub(in crate::apply) fn record(tx: &mut Tx<'_>, instance: &Instance) {
 /// group. That happens if an earlier level has forgotten its volumes, and the group has moved since.
 /// As a member, it would count as protected by a standby that lacks these volumes.
 fn has_run_apart(state: &State, instance: &Instance) -> bool {
-    if state.feature_level() < level::REPORTED_VOLUMES || instance.status.container_id.is_none() {
+    if state.predates(replay::REPORTED_VOLUMES) || instance.status.container_id.is_none() {
         return false;
     }
     let Some(group) = state.project_group(&instance.deployment) else { return false };
@@ -100,7 +96,7 @@ pub(in crate::apply) fn forget_if_gone(tx: &mut Tx<'_>, key: &ServiceKey) {
 fn revisions_without_volumes(state: &State, key: &ServiceKey) -> BTreeSet<Revision> {
     let (name, service) = key;
     let Some(current) = state.current(name) else { return BTreeSet::new() };
-    if state.feature_level() < level::REPORTED_VOLUMES || !is_listed(current, service) {
+    if state.predates(replay::REPORTED_VOLUMES) || !is_listed(current, service) {
         return BTreeSet::new();
     }
     let runs_without_volumes = |instance: &Instance| {

@@ -6,10 +6,11 @@
 //! Tested by the scheduler's `82_drained_restores.txt` and `87_drains_with_data.txt`.
 
 use crate::State;
+use crate::apply::replay;
 use crate::rules::data::data_group::DataGroup;
 use crate::rules::data::data_operation::kind_of;
 use jaco_model::entity::{DataOperation, Node};
-use jaco_model::{ErrorCode, Fault, ReplicaId, level};
+use jaco_model::{ErrorCode, Fault, ReplicaId};
 
 /// The stage of a group that is about to run on a node.
 enum Arrival<'a> {
@@ -27,7 +28,7 @@ pub(in crate::apply) fn check(
     force_hint: &str,
     data_hint: &str,
 ) -> Result<(), Fault> {
-    if state.feature_level() < level::DRAINED_RESTORES {
+    if state.predates(replay::DRAINED_RESTORES) {
         return Ok(());
     }
     for group in state.deployments.keys().flat_map(|name| state.groups_of(name)) {

@@ -95,7 +95,7 @@ fn node_lost(state: &State, key: &GroupKey, node: &NodeId) -> Fault {
     let host = host_of(state, node);
     let fate = if state.nodes.contains_key(node) { "is down" } else { "was removed" };
     let message = format!("the data of {key} is on {host}, which {fate}");
-    let restore = state.stored_command_for_group("restore", key);
+    let restore = state.command_for_group("restore", key);
     let hint = format!("bring {host} back, or run `{restore} --node HOST`");
     Fault::new(ErrorCode::NodeLost, message).with_host(host).with("hint", hint)
 }

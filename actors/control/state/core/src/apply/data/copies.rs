@@ -5,14 +5,14 @@
 use super::destinations::Destination;
 use super::{restores, switch};
 use crate::apply::deploy::schedule::stale;
-use crate::apply::{Tx, events};
+use crate::apply::{Tx, events, replay};
 use crate::rules::data::data_operation::kind_of;
 use crate::{State, host_of};
 use jaco_model::command::Reply;
 use jaco_model::entity::{
     AuditType, CopyKey, DataOperation, GroupKey, Part, PartKind, Role, Unsaved, Volume, VolumeCopy,
 };
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, WallMs, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, WallMs};
 
 /// Returns a number above those of the records, and of the copies without one that a node has met.
 pub(super) fn next_number(state: &State, name: &str) -> u32 {
@@ -35,7 +35,7 @@ pub(super) fn add_filling(
     data_as_of: WallMs,
 ) -> Vec<(Part, CopyKey)> {
     let mut shared = None;
-    if tx.state.feature_level() >= level::PROMOTIONS {
+    if !tx.state.predates(replay::PROMOTIONS) {
         shared = destinations.iter().map(|to| next_number(tx.state, &to.name)).max();
     }
     let mut added = Vec::new();
@@ -193,18 +193,16 @@ pub(super) fn obstacle_of_retired(state: &State, copy: &VolumeCopy) -> Option<St
 pub(super) fn expire(tx: &mut Tx<'_>, key: &CopyKey) -> Result<(), Fault> {
     let stays = || stale(format!("copy {} of {} stays", key.number, key.name));
     let copy = tx.state.volume_copies.get(key).ok_or_else(stays)?;
-    // Below that level, only the leader holds back the expiry of a copy with unsaved files.
-    let guards_unsaved = tx.state.feature_level() >= level::UNSAVED_DATA;
-    let due = if guards_unsaved {
-        tx.state.copy_expires_at(copy)
-    } else {
+    let due = if tx.state.predates(replay::UNSAVED_DATA) {
         tx.state.copy_superseded_at(copy)
+    } else {
+        tx.state.copy_expires_at(copy)
     };
     if due.is_none_or(|due| due > tx.now) {
         return Err(stays());
     }
-    let mut expired = VolumeCopy { is_expired: guards_unsaved, ..VolumeCopy::clone(copy) };
-    if copy.is_former_standby() && tx.state.feature_level() >= level::FORMER_STANDBYS {
+    let mut expired = VolumeCopy { is_expired: true, ..VolumeCopy::clone(copy) };
+    if copy.is_former_standby() && !tx.state.predates(replay::FORMER_STANDBYS) {
         // Its node looks for writes after this time, and must not find those of the last refreshes.
         expired.data_as_of = copy.changed_at;
     }

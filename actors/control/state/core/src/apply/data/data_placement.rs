@@ -1,11 +1,11 @@
 //! Keeps a new revision from placing services away from their data, which a switch may have moved
-//! since the revision was compiled. All of this applies from feature level 7.
+//! since the revision was compiled.
 //!
 //! Tested by `testdata/apply/moved_paths.txt` of the API.
 
 use super::data_constraints::member;
 use crate::State;
-use crate::apply::Tx;
+use crate::apply::{Tx, replay};
 use crate::rules::data::location::{Location, Seeker};
 use crate::rules::data::pins::pins_of;
 use jaco_model::data::{DataSource, Declaration, data_of, parts_of};
@@ -13,7 +13,7 @@ use jaco_model::entity::{Node, NodeStatus, Replica, RevisionRecord, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{Constraint, DeploymentSpec, Placement, ServiceMode, ServiceSpec};
 use jaco_model::template::Task;
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -163,7 +163,7 @@ fn excluded_data<'a>(
     target: &RevisionRecord,
     service: &ServiceSpec,
 ) -> Option<ExcludedData<'a>> {
-    if state.feature_level() < level::MOVES || service.mode == ServiceMode::Global {
+    if state.predates(replay::MOVES) || service.mode == ServiceMode::Global {
         return None;
     }
     let slots = state.slots_of(&target.spec, service);

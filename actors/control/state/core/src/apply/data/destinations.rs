@@ -182,8 +182,7 @@ fn match_all(
     if found.is_empty() || unmatched.iter().any(may_be_own) {
         let theirs = list(unmatched.into_iter());
         let ours = list(own.iter().map(|(part, _)| part));
-        let is_plain = state.feature_level() >= jaco_model::level::PLAIN_WORDS;
-        let owner = if is_plain { group.key.to_string() } else { "the group".to_owned() };
+        let owner = &group.key;
         return Err(refusal(
             state,
             group,
@@ -295,7 +294,7 @@ fn volume_of<'a>(state: &'a State, group: &DataGroup, part: &Part) -> Option<&'a
 }
 
 fn refusal(state: &State, group: &DataGroup, reason: &str) -> Fault {
-    let restore = state.stored_command_for_group("restore", &group.key);
+    let restore = state.command_for_group("restore", &group.key);
     let mut hint = format!("`{restore} --output FILE` writes the backup to a file");
     if group.key.is_project() {
         hint += "; a single service can be restored too, after a renaming with --from";

@@ -2,10 +2,10 @@
 //! so that one which returns, by a rollback or under any name, does not start on an older copy. It
 //! also outlives its node, in the tombstone, until it is adopted or given up.
 
-use crate::apply::Tx;
+use crate::apply::{Tx, replay};
 use crate::{State, host_of};
 use jaco_model::entity::{Instance, Node, Slot, Tombstone, WrittenDirectory};
-use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_model::{ErrorCode, Fault, NodeId};
 
 /// Moves the records of an instance's directories to its node.
 pub(in crate::apply) fn record(tx: &mut Tx<'_>, instance: &Instance) {
@@ -85,7 +85,7 @@ fn written_by(state: &State, instance: &Instance) -> Vec<WrittenDirectory> {
     let Instance { deployment, slot, node, .. } = instance;
     // The slot of a global service goes with its node.
     let is_recorded =
-        state.feature_level() >= level::WRITTEN_DIRECTORIES && matches!(slot, Slot::Index(_));
+        !state.predates(replay::WRITTEN_DIRECTORIES) && matches!(slot, Slot::Index(_));
     if !is_recorded {
         return Vec::new();
     }

@@ -8,7 +8,7 @@
 use crate::State;
 use crate::apply::Tx;
 use jaco_model::entity::{Deployment, FormerHome, Instance, Replica, RevisionRecord, Slot};
-use jaco_model::{DeploymentName, NodeId, ReplicaId, Revision, ServiceName, level};
+use jaco_model::{DeploymentName, NodeId, ReplicaId, Revision, ServiceName};
 
 /// Records the node of a slot that was just removed.
 pub(in crate::apply) fn after_removal(state: &mut State, replica: &Replica) {
@@ -153,7 +153,7 @@ fn has_anonymous_volumes(state: &State, instance: &Instance) -> bool {
 
 fn record(state: &mut State, replica: &Replica, node: &NodeId) {
     let Some(deployment) = state.deployments.get(&replica.deployment) else { return };
-    if state.feature_level() < level::RETIRED_SERVICES || deployment.deleting.is_some() {
+    if deployment.deleting.is_some() {
         return;
     }
     let mut homes = homes_of(state, replica).to_vec();

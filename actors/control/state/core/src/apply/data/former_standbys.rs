@@ -7,13 +7,13 @@
 
 use super::copies;
 use crate::State;
-use crate::apply::Tx;
+use crate::apply::{Tx, replay};
+use jaco_model::Millis;
 use jaco_model::entity::{GroupKey, Role, VolumeCopy};
-use jaco_model::{Millis, level};
 
 /// Removes them for a group whose new standby is whole. A set is never divided.
 pub(super) fn remove_duplicates(tx: &mut Tx<'_>, key: &GroupKey) {
-    if tx.state.feature_level() < level::FORMER_STANDBYS {
+    if tx.state.predates(replay::FORMER_STANDBYS) {
         return;
     }
     let state = tx.state.clone();

@@ -11,7 +11,7 @@ use crate::rules::data::data_group::DataGroup;
 use jaco_model::data::{linked_services, rivals_of_backup};
 use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupOwner, GroupRecord, Slot};
 use jaco_model::spec::{BackupSpec, DeploymentSpec, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs};
 
 pub(super) fn new_record(key: &GroupKey, now: WallMs) -> GroupRecord {
     GroupRecord {
@@ -192,7 +192,7 @@ fn sync_records(tx: &mut Tx<'_>, groups: &[DataGroup], records: &[GroupRecord]) 
 /// Ends an operation whose group is gone, or has another target or other parts.
 fn reconcile_group(tx: &mut Tx<'_>, operation: &DataOperation, group: Option<&DataGroup>) {
     let is_deleted = tx.state.live_spec(&operation.group.deployment).is_none();
-    if is_deleted && tx.state.feature_level() >= level::CAUSES_OF_ENDS {
+    if is_deleted {
         return abandon(
             tx,
             operation,

@@ -10,14 +10,14 @@
 use super::copies;
 use super::volume::disown_others;
 use crate::State;
-use crate::apply::Tx;
+use crate::apply::{Tx, replay};
 use crate::rules::data::data_group::DataGroup;
 use crate::rules::data::location::Seeker;
+use jaco_model::NodeId;
 use jaco_model::data::{DataSource, DataUse, Declaration, Storage, data_of};
 use jaco_model::entity::{Slot, Volume};
 use jaco_model::spec::VolumeSpec;
 use jaco_model::template::Task;
-use jaco_model::{NodeId, level};
 
 /// A local volume of a slot that moves.
 struct MountedVolume<'a> {
@@ -114,7 +114,7 @@ fn of_moving_slots<'a>(
     group: &DataGroup,
     replaced: &[&str],
 ) -> Vec<MountedVolume<'a>> {
-    if state.feature_level() < level::MOVING_VOLUMES {
+    if state.predates(replay::MOVING_VOLUMES) {
         return Vec::new();
     }
     let Some(spec) = state.live_spec(&group.key.deployment) else { return Vec::new() };

@@ -8,7 +8,7 @@
 
 use super::data_placement;
 use crate::State;
-use crate::apply::Tx;
+use crate::apply::{Tx, replay};
 use crate::rules::data::data_group::DataGroup;
 use crate::rules::data::pins::{is_brought, is_generated, pinned_with, pins_of};
 use jaco_model::data::{DataSource, declared_data};
@@ -16,14 +16,14 @@ use jaco_model::entity::{Node, RevisionRecord};
 use jaco_model::spec::{
     Constraint, ConstraintKey, DeploymentSpec, Mount, PlacementPolicy, ServiceSpec,
 };
-use jaco_model::{NodeId, ServiceName, level};
+use jaco_model::{NodeId, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Returns true if [`on_switch`] alone settles the constraints of a switch. Otherwise the directories
 /// are released as in an adoption.
 pub(super) fn settles_alone(before: &State, old: &NodeId, node: &NodeId) -> bool {
-    before.feature_level() >= level::MOVES && old != node && before.nodes.contains_key(old)
+    !before.predates(replay::MOVES) && old != node && before.nodes.contains_key(old)
 }
 
 /// Updates all revisions for a switch that has brought the data named `replaced` to `node`.
@@ -35,7 +35,7 @@ pub(super) fn on_switch(
     node: &NodeId,
 ) {
     let Some(to) = before.nodes.get(node) else { return };
-    if before.feature_level() < level::MOVES || group.node.is_none() {
+    if before.predates(replay::MOVES) || group.node.is_none() {
         return;
     }
     let left = group.node.as_ref().filter(|old| *old != node);

@@ -5,18 +5,20 @@ use super::moves::check_no_move_from;
 use super::{arrivals, written_file};
 use crate::State;
 use crate::apply::deploy::stop;
+use crate::apply::replay;
 use crate::rules::data::data_group::DataGroup;
 use jaco_model::entity::{Instance, Node, Slot};
 use jaco_model::spec::MountKind;
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 
 const FORCED_REMOVAL: &str =
     "--force removes the node all the same; what its volumes hold stays there";
 
 /// Checks a drain that is not forced.
 pub(in crate::apply) fn check_drain(state: &State, node: &Node) -> Result<(), Fault> {
-    let force = forced_drain(state, node);
-    check(state, node, &[], &force, &after_with_data(state, node, &force))
+    let force = forced_drain(node);
+    check(state, node, &[], &force, &after_with_data(node, &force))
+        .map_err(|fault| replay::refusal_of_drain(state, fault))
 }
 
 /// Checks a drain that also starts the moves of these groups.
@@ -25,16 +27,19 @@ pub(in crate::apply) fn check_drain_with(
     node: &Node,
     moved: &[&DataGroup],
 ) -> Result<(), Fault> {
-    let force = forced_drain(state, node);
+    let force = forced_drain(node);
     check(state, node, moved, &force, &force)
 }
 
 /// Checks a removal that is not forced. Nothing takes it back, so it does not rely on a move.
 pub(in crate::apply) fn check_removal(state: &State, node: &Node) -> Result<(), Fault> {
     check_no_move_from(state, node)?;
-    let data_hint = after_with_data(state, node, FORCED_REMOVAL);
-    check(state, node, &[], FORCED_REMOVAL, &data_hint)?;
-    stop::check_no_data_on(state, node).map_err(|fault| fault.with("hint", data_hint))
+    let data_hint = after_with_data(node, FORCED_REMOVAL);
+    let check_stopped =
+        || stop::check_no_data_on(state, node).map_err(|fault| fault.with("hint", &data_hint));
+    check(state, node, &[], FORCED_REMOVAL, &data_hint)
+        .and_then(|()| check_stopped())
+        .map_err(|fault| replay::refusal_of_removal(state, fault))
 }
 
 /// `data_hint` is for the data that a move can take away, and `force_hint` for the other refusals.
@@ -57,7 +62,7 @@ fn check(
 fn staying_instances<'a>(state: &'a State, node: &Node, moved: &[&DataGroup]) -> Vec<&'a Instance> {
     let mut staying: Vec<&Instance> = state.instances_on(&node.id).map(AsRef::as_ref).collect();
     staying.retain(|instance| matches!(instance.slot, Slot::Index(_)));
-    if state.feature_level() < level::MOVES {
+    if state.predates(replay::MOVES) {
         return staying;
     }
     let leaving = Vec::from_iter(moved.iter().flat_map(|group| state.group_instances(group)));
@@ -71,7 +76,7 @@ fn staying_instances<'a>(state: &'a State, node: &Node, moved: &[&DataGroup]) ->
 }
 
 fn check_no_local_data(state: &State, node: &Node, staying: &[&Instance]) -> Result<(), Fault> {
-    let awaits_runs = state.feature_level() >= level::AWAITED_RUNS;
+    let awaits_runs = !state.predates(replay::AWAITED_RUNS);
     let is_awaited = |instance: &Instance| awaits_runs && instance.run.is_some();
     let pinned: Vec<&str> = staying
         .iter()
@@ -89,7 +94,7 @@ fn check_no_local_data(state: &State, node: &Node, staying: &[&Instance]) -> Res
 
 fn mounts_local_data(state: &State, instance: &Instance) -> bool {
     let Some(spec) = state.spec_of(instance) else { return false };
-    if spec.data_directory().is_some() && state.feature_level() >= level::INDEX_REUSE {
+    if spec.data_directory().is_some() && !state.predates(replay::INDEX_REUSE) {
         return true;
     }
     if state.has_anonymous_database(&instance.deployment, &instance.service) {
@@ -112,16 +117,10 @@ fn mounts_local_data(state: &State, instance: &Instance) -> bool {
 }
 
 /// Puts the advice to move the data before another one.
-fn after_with_data(state: &State, node: &Node, other: &str) -> String {
-    if state.feature_level() < level::MOVES {
-        return other.to_owned();
-    }
+fn after_with_data(node: &Node, other: &str) -> String {
     format!("`jaco node drain {} --with-data` moves them with their data; {other}", node.name)
 }
 
-fn forced_drain(state: &State, node: &Node) -> String {
-    if state.feature_level() < level::PLAIN_WORDS {
-        return "--force stops them until the node takes work again".to_owned();
-    }
+fn forced_drain(node: &Node) -> String {
     format!("--force stops them until you run `jaco node uncordon {}`", node.name)
 }

@@ -55,7 +55,7 @@ fn check_no_data(state: &State, group: &DataGroup, onto: &NodeId) -> Result<(), 
     }
     let key = &group.key;
     let message = format!("{key} has data on {} already", host_of(state, node));
-    let restore = state.stored_command_for_group("restore", key);
+    let restore = state.command_for_group("restore", key);
     let hint = format!("apply without --restore-from; `{restore}` then replaces the data");
     let fault = Fault::new(ErrorCode::AlreadyExists, message).about_data();
     Err(fault.with_name(key).with("hint", hint))

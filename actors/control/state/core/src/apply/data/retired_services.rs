@@ -11,7 +11,7 @@ use jaco_model::database::Database;
 use jaco_model::entity::{Deployment, Replica, RetiredService, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{DeploymentSpec, Mount, MountKind, ServiceSpec};
-use jaco_model::{DeploymentName, Fault, NodeId, ReplicaId, ServiceName, WallMs, level};
+use jaco_model::{DeploymentName, Fault, NodeId, ReplicaId, ServiceName, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 
 type RetiredServices = BTreeMap<ServiceName, RetiredService>;
@@ -61,9 +61,6 @@ fn retire(
 ) -> RetiredServices {
     let mut retired = state.retired_services_of(name).cloned().unwrap_or_default();
     let Some(current) = state.current(name) else { return retired };
-    if state.feature_level() < level::RETIRED_SERVICES {
-        return retired;
-    }
     for (service, spec) in current.spec.services.iter().filter(|(service, _)| is_leaving(service)) {
         let earlier = retired.remove(service);
         let is_database = state.has_anonymous_database(name, service)

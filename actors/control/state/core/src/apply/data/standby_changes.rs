@@ -18,7 +18,7 @@ use super::standby_checks::wants_standby;
 use super::standbys::{self, diverge, give_up, hold_down, record, release, release_damaged, store};
 use super::{copies, standby_parts, standby_promotions, sync};
 use crate::State;
-use crate::apply::Tx;
+use crate::apply::{Tx, replay};
 use crate::rules::data::data_group::DataGroup;
 use crate::rules::data::location::Location;
 use jaco_model::entity::{
@@ -26,7 +26,7 @@ use jaco_model::entity::{
     StandbyPlace, VolumeCopy,
 };
 use jaco_model::event::Event;
-use jaco_model::{DeploymentName, NodeName, level};
+use jaco_model::{DeploymentName, NodeName};
 use std::collections::BTreeSet;
 
 /// Updates the standbys that a command may concern.
@@ -261,7 +261,7 @@ fn reverse(tx: &mut Tx<'_>, operation: &DataOperation, work: &MoveWork) {
     // Its node can tell the age only from a refresh, and withdraws the fault then.
     let spec = state.group(&operation.group).and_then(|group| group.standby);
     let is_age_reported =
-        spec.is_some_and(|spec| spec.fails_over()) && state.feature_level() >= level::STANDBY_AGES;
+        spec.is_some_and(|spec| spec.fails_over()) && !state.predates(replay::STANDBY_AGES);
     let age_fault = is_age_reported.then(Standby::unknown_age);
     store(tx, Standby { place: Some(place), absent_since: None, age_fault, ..absent });
 }

@@ -9,10 +9,10 @@ use super::{
     moved_paths, moves, restores, retired_services, standby_changes, takeovers, tied_revisions,
     volume,
 };
-use crate::apply::Tx;
 use crate::apply::deploy::report::end_instance;
 use crate::apply::deploy::restart::{request_replacement, resume};
 use crate::apply::deploy::schedule::stale;
+use crate::apply::{Tx, replay};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::rules::data::data_group::DataGroup;
 use crate::rules::data::data_operation::RestoreLock;
@@ -23,7 +23,7 @@ use jaco_model::entity::{
     InstanceState, Part, PartKind, Replica, Role, Unsaved, Volume, VolumeCopy,
 };
 use jaco_model::name::replica_in;
-use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::sync::Arc;
 
 pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), Fault> {
@@ -128,7 +128,7 @@ fn decide_jobs(tx: &mut Tx<'_>, before: &State, group: &DataGroup, operation: &D
         return;
     }
     repeat_jobs(tx, group, point);
-    if before.feature_level() >= level::RESTORE_OPTIONS {
+    if !before.predates(replay::RESTORE_OPTIONS) {
         // The failure of a job has paused its rollout.
         for job in repeated {
             resume(tx, &(name.clone(), job));
@@ -211,14 +211,11 @@ fn retire(tx: &mut Tx<'_>, group: &DataGroup, part: &Part, key: CopyKey, is_left
     let primary = tx.state.primary_copy(&key.name, &key.node).cloned();
     let Some(mut old) = primary.or_else(|| original(tx, group, part, key, is_left)) else { return };
     // The way back is a promotion, which finds only the copies of its own deployment.
-    if tx.state.feature_level() >= level::RENAMED_COPIES
-        && old.group.deployment != group.key.deployment
-    {
+    if !tx.state.predates(replay::RENAMED_COPIES) && old.group.deployment != group.key.deployment {
         old.group = group.key.clone();
         old.part = part.clone();
     }
-    let has_excluded =
-        tx.state.feature_level() >= level::UNSAVED_DATA && !group.excluded_from(part).is_empty();
+    let has_excluded = !group.excluded_from(part).is_empty();
     let unsaved = has_excluded.then_some(Unsaved::Excluded);
     copies::set_role(tx, &VolumeCopy { data_as_of: tx.now, unsaved, ..old }, Role::Retired);
 }
@@ -251,9 +248,8 @@ fn original(
     if !old.is_directory() {
         let volume = state.volumes.get(&(old.key.name.clone(), old.key.node.clone()));
         // On the node that keeps the group, `Filled` has told if there is an anonymous volume.
-        let may_be_anonymous = is_left
-            && part.kind == PartKind::Anonymous
-            && state.feature_level() >= level::PROMOTIONS;
+        let may_be_anonymous =
+            is_left && part.kind == PartKind::Anonymous && !state.predates(replay::PROMOTIONS);
         let may_exist = may_be_anonymous || volume.is_some_and(|volume| !volume.removing);
         return (may_exist && !state.volume_copies.contains_key(&old.key)).then_some(old);
     }

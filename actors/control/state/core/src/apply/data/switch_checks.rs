@@ -4,6 +4,7 @@
 use super::destinations::Destination;
 use super::mounted_volumes;
 use crate::apply::cluster::node::unknown_node;
+use crate::apply::replay;
 use crate::rules::data::data_group::DataGroup;
 use crate::rules::data::switch_obstacles::Obstacle;
 use crate::{State, assess_instance, disruption_of, host_of};
@@ -12,7 +13,7 @@ use jaco_model::entity::{Defect, Instance, InstanceState, Node, NodeStatus, Volu
 use jaco_model::spec::Constraint;
 use jaco_model::template::Task;
 use jaco_model::work::{Outcome, WorkKind};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
 use std::fmt::Display;
 
 /// Replaces, in messages, the name of a deployment that the caller may not read.
@@ -104,7 +105,7 @@ impl Switch<'_> {
         let outcome = disruption_of(self.node).map(|drain| WorkKind::Restore.outcome(drain));
         has_begun
             && outcome == Some(Outcome::Awaited)
-            && self.state.feature_level() >= level::DRAINED_RESTORES
+            && !self.state.predates(replay::DRAINED_RESTORES)
     }
 
     /// Rejects data that an instance outside the group mounts.

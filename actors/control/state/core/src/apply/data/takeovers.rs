@@ -11,10 +11,10 @@
 use super::copies;
 use super::destinations::Destination;
 use crate::State;
-use crate::apply::{Tx, events};
+use crate::apply::{Tx, events, replay};
 use crate::rules::data::data_group::DataGroup;
+use jaco_model::NodeId;
 use jaco_model::entity::{CopyKey, DataOperation, Divergence, Role, Takeover, VolumeCopy};
-use jaco_model::{NodeId, level};
 
 /// Keeps the data that a lost primary has just had retired.
 pub(super) fn on_switch(
@@ -28,7 +28,7 @@ pub(super) fn on_switch(
     let state = tx.state.clone();
     let now = tx.now;
     let replaced = Divergence::Replaced { data_as_of: work.data_as_of, wal_as_of: work.wal_as_of };
-    let divergence = (state.feature_level() >= level::WAL_TIMES).then_some(replaced);
+    let divergence = if state.predates(replay::WAL_TIMES) { None } else { Some(replaced) };
     let was_primary = |copy: &&VolumeCopy| {
         copy.key.node == lost.node && copy.role == Role::Retired && copy.changed_at == now
     };

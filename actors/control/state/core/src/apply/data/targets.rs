@@ -1,12 +1,12 @@
 //! Backup targets: their addition and removal, and the checks of those that a command names.
 
 use crate::State;
-use crate::apply::Tx;
 use crate::apply::cluster::node::invalid;
+use crate::apply::{Tx, replay};
 use crate::rules::data::data_operation::kind_of;
 use jaco_model::command::Reply;
 use jaco_model::entity::{AuditType, BackupTarget};
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeSet;
 
 pub(super) fn store(tx: &mut Tx<'_>, new: &BackupTarget) -> Result<Reply, Fault> {
@@ -34,12 +34,7 @@ pub(super) fn store(tx: &mut Tx<'_>, new: &BackupTarget) -> Result<Reply, Fault>
 /// Fails unless a target can get another URL. The proposing node has checked what is there.
 fn check_movable(state: &State, old: &BackupTarget) -> Result<(), Fault> {
     let name = &old.name;
-    if state.feature_level() < level::TARGET_MOVES {
-        let message = format!("backup target \"{name}\" exists already, at {}", old.url);
-        let hint = format!("choose another name, or run `jaco volume target rm {name}` first");
-        let fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "target");
-        return Err(fault.with_name(name).with("hint", hint));
-    }
+    replay::refuse_target_move(state, old)?;
     let Some(open) = state.open_operations().find(|open| open.target == *name) else {
         return Ok(());
     };

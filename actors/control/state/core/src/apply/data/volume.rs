@@ -1,11 +1,11 @@
 //! Named volumes: their nodes, the slots that own their data, and their removal.
 
 use super::{copies, data_constraints, directories, retired_services};
-use crate::apply::Tx;
 use crate::apply::cluster::node::invalid;
+use crate::apply::{Tx, replay};
 use crate::{State, host_of};
 use jaco_model::command::{Reply, VolumeReport};
-use jaco_model::entity::{AuditType, Deployment, Desired, Instance, Slot, Volume};
+use jaco_model::entity::{AuditType, Deployment, Instance, Slot, Volume};
 use jaco_model::spec::{DeploymentSpec, PlacementPolicy, PortMode, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, level};
 use std::sync::Arc;
@@ -79,7 +79,7 @@ pub(in crate::apply) fn adopt(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
 
 /// Copies the adoption of a deployment's volumes to their records, which outlive the revisions.
 pub(in crate::apply) fn mark_adopted(tx: &mut Tx<'_>, name: &DeploymentName) {
-    if tx.state.feature_level() < level::LOST_DATA {
+    if tx.state.predates(replay::LOST_DATA) {
         return;
     }
     for volume in tx.state.volumes.clone().values().filter(|volume| volume.deployment == *name) {
@@ -141,7 +141,7 @@ pub(in crate::apply) fn discard(tx: &mut Tx<'_>, volume: &Volume) {
 
 /// Returns the slot that mounts the reported volume on `node`.
 fn mounting_slot(state: &State, node: &NodeId, report: &VolumeReport) -> Option<Slot> {
-    if state.feature_level() < level::INDEX_REUSE {
+    if state.predates(replay::INDEX_REUSE) {
         return None;
     }
     let here = state.instances_on(node).filter(|i| i.deployment == report.deployment);
@@ -173,7 +173,7 @@ fn volumes_of<'a>(
 
 /// Makes the instance's slot the owner of its volumes on that node.
 pub(in crate::apply) fn assign_owner(tx: &mut Tx<'_>, instance: &Instance) {
-    if tx.state.feature_level() < level::INDEX_REUSE {
+    if tx.state.predates(replay::INDEX_REUSE) {
         return;
     }
     let names: Vec<String> = mounts(tx.state, instance).map(|(name, _)| name).collect();
@@ -204,47 +204,14 @@ pub(in crate::apply) fn disown_others(tx: &mut Tx<'_>, existing: &Volume) {
     }
 }
 
-/// Backfills the owners of all volumes after the feature level was raised.
-pub(in crate::apply) fn assign_all_owners(tx: &mut Tx<'_>) {
-    let wanted = tx.state.instances.values().filter(|i| i.desired == Desired::Run);
-    let wanted: Vec<Arc<Instance>> = wanted.cloned().collect();
-    for instance in wanted {
-        assign_owner(tx, &instance);
-    }
-}
-
 /// Drops the volumes of a removed node that it was about to delete. Without the records of the
 /// others, a service would silently start on an empty volume elsewhere.
 pub(in crate::apply) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
-    let is_named = |volume: &Volume| {
-        let record = tx.state.current(&volume.deployment);
-        record.is_some_and(|record| record.spec.volumes.contains_key(&volume.key))
-    };
-    let level = tx.state.feature_level();
-    let is_kept = |volume: &Volume| {
-        level >= level::LOST_DATA || level >= level::INDEX_REUSE && is_named(volume)
-    };
-    let gone = tx.state.volumes.values().filter(|volume| volume.node == *node);
-    let gone = gone.filter(|volume| volume.removing || !is_kept(volume));
-    let gone: Vec<Arc<Volume>> = gone.cloned().collect();
-    forget(tx, &gone);
-}
-
-/// Drops a purged deployment's volumes on removed nodes, below feature level 6.
-pub(in crate::apply) fn forget_lost(tx: &mut Tx<'_>, name: &DeploymentName) {
-    if tx.state.feature_level() >= level::LOST_DATA {
-        return;
-    }
-    let is_lost = |volume: &&Arc<Volume>| {
-        volume.deployment == *name && !tx.state.nodes.contains_key(&volume.node)
-    };
-    let lost: Vec<Arc<Volume>> = tx.state.volumes.values().filter(is_lost).cloned().collect();
-    forget(tx, &lost);
-}
-
-fn forget(tx: &mut Tx<'_>, volumes: &[Arc<Volume>]) {
-    for volume in volumes {
-        tx.state.take::<Volume>(&(volume.name.clone(), volume.node.clone()));
+    for (key, volume) in &tx.state.volumes.clone() {
+        if volume.node == *node && (volume.removing || replay::forgets_with_node(tx.state, volume))
+        {
+            tx.state.take::<Volume>(key);
+        }
     }
 }
 
@@ -335,7 +302,7 @@ pub(in crate::apply) fn check_service_scale_up(
     let fitting = crate::eligible_nodes(state, &service.placement).take(2).count();
     let is_unambiguous =
         by_node || fitting < 2 || present > 1 || replicas as usize <= present.max(1);
-    if is_unambiguous || state.feature_level() < level::INDEX_REUSE {
+    if is_unambiguous || state.predates(replay::INDEX_REUSE) {
         return Ok(());
     }
     for (key, volume) in volumes_of(spec, service) {

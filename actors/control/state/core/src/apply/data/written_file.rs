@@ -1,7 +1,4 @@
 //! Records written files, and rejects the commands that would drop their content.
-//!
-//! Nodes report written files only from [`jaco_model::level::WRITTEN_FILES`] on, so none of these
-//! rules changes a result below that level.
 
 use crate::State;
 use crate::apply::Tx;

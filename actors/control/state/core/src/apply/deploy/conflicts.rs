@@ -6,13 +6,14 @@
 
 use super::name_index::NameIndex;
 use crate::apply::cluster::node::invalid;
+use crate::apply::replay;
 use crate::apply::traffic::domains;
 use crate::{ServiceKey, State};
 use jaco_model::entity::{Desired, RevisionRecord, Volume};
 use jaco_model::spec::{
     DeploymentSpec, PortMode, PortSpec, Protocol, ServiceMode, ServiceSpec, VolumeSpec,
 };
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, level, name};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, name};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks `spec` against itself and all other deployments, including old revisions that still run.
@@ -188,10 +189,7 @@ fn check_volume_unchanged(
     };
     let message = format!("volume \"{key}\" exists and cannot get other driver options");
     let fault = invalid(message, "driver_opts", "conflict");
-    if state.feature_level() < level::DEVICE_CHANGES
-        || !current.has_device()
-        || !volume.has_device()
-    {
+    if state.predates(replay::DEVICE_CHANGES) || !current.has_device() || !volume.has_device() {
         return Err(fault);
     }
     // The node creates the volume anew, which the engine refuses while any container has it. A

@@ -2,9 +2,9 @@
 //! from the state, and removes them as orphans.
 
 use super::report::end_instance;
-use crate::apply::Tx;
+use crate::apply::{Tx, replay};
 use jaco_model::entity::{Desired, Instance, Node, NodeStatus};
-use jaco_model::{Millis, ReplicaId, level};
+use jaco_model::{Millis, ReplicaId};
 
 /// Time that a node gets to remove its orphans after it or its engine has returned.
 const CLEANUP_TIME: Millis = Millis::secs(600);
@@ -31,7 +31,7 @@ pub(in crate::apply) fn abandon(tx: &mut Tx<'_>, replica: &ReplicaId) {
     };
     let instances: Vec<Instance> =
         tx.state.instances_of(replica).map(|instance| (**instance).clone()).collect();
-    if tx.state.feature_level() >= level::LEFTOVERS && instances.iter().all(is_abandoned) {
+    if !tx.state.predates(replay::LEFTOVERS) && instances.iter().all(is_abandoned) {
         for instance in instances {
             let from = instance.status.state;
             end_instance(tx, instance, from);
@@ -48,6 +48,5 @@ pub(in crate::apply) fn may_exist(tx: &Tx<'_>) -> bool {
             || node.lacks_engine()
             || returned.is_some_and(|at| at.0.saturating_add(CLEANUP_TIME.0) > tx.now.0)
     };
-    tx.state.feature_level() >= level::LEFTOVERS
-        && tx.state.nodes.values().any(|node| may_have_some(node))
+    !tx.state.predates(replay::LEFTOVERS) && tx.state.nodes.values().any(|node| may_have_some(node))
 }

@@ -4,11 +4,11 @@
 //! longer exists is ignored.
 
 use super::revisions::prune_history;
-use crate::apply::Tx;
 use crate::apply::cluster::node::unknown_node;
 use crate::apply::data::volume::{release_volumes, report_volume};
 use crate::apply::data::{anonymous_volumes, moves, project_members};
 use crate::apply::traffic::address;
+use crate::apply::{Tx, replay};
 use jaco_model::command::{InstanceReport, Reply, VolumeReport};
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus, Replica, Transition};
 use jaco_model::exit::is_unclean_stop;
@@ -73,7 +73,7 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
         crate::apply::data::directories::record(tx, &instance);
     }
     let mut fault = report.fault.clone();
-    if tx.state.feature_level() >= level::UNCLEAN_STOPS
+    if !tx.state.predates(replay::UNCLEAN_STOPS)
         && let Some(cause) = fault.take_if(|fault| is_unclean_stop(fault))
     {
         crate::apply::events::unclean_stop(tx, &instance, &cause);
@@ -82,18 +82,13 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     let mut instance =
         Instance { status: next_status(&old.status, report, fault), ..(*old).clone() };
     record_crashes(tx, &old.status, &instance);
-    if tx.state.feature_level() >= level::MEMORY_KILLS {
-        instance.status.memory_killed_at = report.memory_killed_at;
-    }
-    if tx.state.feature_level() >= level::ROUTE_PORTS {
-        instance.status.route_ports.clone_from(&report.route_ports);
-    }
-    if tx.state.feature_level() >= level::REPORTED_VOLUMES {
-        instance.status.has_anonymous_volumes = report.has_anonymous_volumes;
-    }
-    if tx.state.feature_level() >= level::INVENTORY && !report.mounts.is_empty() {
+    instance.status.memory_killed_at = report.memory_killed_at;
+    instance.status.route_ports.clone_from(&report.route_ports);
+    instance.status.has_anonymous_volumes = report.has_anonymous_volumes;
+    if !report.mounts.is_empty() {
         instance.status.mounts.clone_from(&report.mounts);
     }
+    replay::reduce_status(&mut instance.status, tx.state.feature_level());
     if tx.state.may_change_data_leases(node) {
         let stored = instance.status.data_lease;
         instance.status.data_lease = DataLease::after_report(stored, report.data_lease, tx.index);

@@ -10,7 +10,7 @@ use jaco_model::entity::{
     AuditType, ClusterNetwork, Object, ObjectKey, RevisionRecord, RevisionStatus, Scope,
 };
 use jaco_model::spec::{DeploymentSpec, ObjectKind};
-use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, level, name};
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -141,9 +141,6 @@ fn remove(tx: &mut Tx<'_>, key: &ObjectKey, force: bool) -> Result<(), Fault> {
 }
 
 fn stored(tx: &Tx<'_>, key: &ObjectKey) -> Result<Reply, Fault> {
-    if tx.state.feature_level() < level::RECEIPTS {
-        return Ok(Reply::Done);
-    }
     let object = tx.state.object(key)?;
     Ok(Reply::Stored { object: Box::new(object.clone()), users: tx.state.object_users(object) })
 }
@@ -168,9 +165,6 @@ fn rotate(tx: &mut Tx<'_>, key: &ObjectKey, content: &ContentId, roll: bool) -> 
 
 /// Returns the numbers of the versions that retained revisions mount.
 fn mounted_versions(state: &State, object: &Object) -> BTreeMap<ContentId, u32> {
-    if state.feature_level() < level::OBJECT_VERSIONS {
-        return BTreeMap::new();
-    }
     let records = state.revisions.values();
     let mounted = records
         .flat_map(|record| state.mounted_content(&record.spec.name, record.spec.files(), object));

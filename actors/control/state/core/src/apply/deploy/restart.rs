@@ -2,11 +2,11 @@
 
 use super::scale::unknown_service;
 use super::stop;
-use crate::apply::{Tx, jobs};
+use crate::apply::{Tx, jobs, replay};
 use crate::{ServiceKey, stopped_fault};
 use jaco_model::command::{Reply, RestartTarget};
 use jaco_model::entity::{AuditType, Desired, InstanceState, Replica, Rollout, RolloutState, Slot};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName, WallMs, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName, WallMs};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -92,7 +92,7 @@ pub(in crate::apply) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
 
 /// Resumes the service's rollout if it is paused, and returns its previous start time.
 pub(in crate::apply) fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
-    if tx.state.feature_level() < level::RETRIES {
+    if tx.state.predates(replay::RETRIES) {
         return None;
     }
     let rollout = tx.state.rollouts.get(service);

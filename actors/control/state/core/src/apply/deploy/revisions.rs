@@ -39,7 +39,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
     let hashes = hashes(tx.state, &content.spec, &content.images);
     let mut record = RevisionRecord {
         number,
-        summary: summary(tx.state.feature_level(), current.as_deref(), &content, &hashes),
+        summary: summary(current.as_deref(), &content, &hashes),
         with_anonymous_volumes: anonymous_volumes::inherited(tx.state, &content.spec),
         file_times: tx.state.next_file_times(&content.spec, tx.now),
         commit: kept_commit(tx.state, &content),
@@ -49,7 +49,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
         hashes,
         applied_at: tx.now,
         identity: tx.identity.clone(),
-        os_user: recorded_user(tx),
+        os_user: tx.os_user.map(str::to_owned),
         status: RevisionStatus::Active,
         restored_from: content.restored_from,
         failure: None,
@@ -101,16 +101,8 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
     number
 }
 
-fn recorded_user(tx: &Tx<'_>) -> Option<String> {
-    let keeps_user = tx.state.feature_level() >= level::REVISION_USERS;
-    if keeps_user { tx.os_user.map(str::to_owned) } else { None }
-}
-
 /// Keeps what the history tells of rollbacks, since the history is short.
 fn record_rolled_back_images(state: &mut State, name: &DeploymentName) {
-    if state.feature_level() < level::ROLLED_BACK_IMAGES {
-        return;
-    }
     let deployment = &state.deployments[name];
     let rolled_back_images = Vec::from_iter(state.undone_digests(name).into_iter().cloned());
     if rolled_back_images != deployment.rolled_back_images {
@@ -253,7 +245,7 @@ pub(in crate::apply) fn prune_history(state: &mut State, name: &DeploymentName) 
     needed.insert(deployment.revision);
     needed.extend(deployment.previous);
     needed.extend(state.active_runs_of(name).map(|run| run.revision));
-    if deployment.first_applied_at.is_none() && state.feature_level() >= level::FIRST_APPLY {
+    if deployment.first_applied_at.is_none() {
         let first_applied_at = state.first_applied_at(name);
         state.put(Deployment { first_applied_at, ..Deployment::clone(deployment) });
     }
@@ -278,7 +270,6 @@ fn running_revisions(state: &State, name: &DeploymentName) -> BTreeSet<Revision>
 
 /// Summarises the changes, as in `add db; change web; remove cache`.
 fn summary(
-    feature_level: u32,
     current: Option<&RevisionRecord>,
     content: &RevisionContent,
     hashes: &BTreeMap<ServiceName, String>,
@@ -295,13 +286,12 @@ fn summary(
     let both = || new.keys().filter(|name| old.contains_key(*name));
     let is_replaced = |name: &&ServiceName| current.hashes.get(*name) != hashes.get(*name);
     let is_adjusted = |name: &&ServiceName| !is_replaced(name) && old.get(*name) != new.get(*name);
-    let adjust = if feature_level >= level::PLAIN_WORDS { "change settings of" } else { "adjust" };
     let parts = [
         names("add", new.keys().filter(|name| !old.contains_key(*name)).collect()),
         names("change", both().filter(is_replaced).collect()),
-        names(adjust, both().filter(is_adjusted).collect()),
+        names("change settings of", both().filter(is_adjusted).collect()),
         names("remove", old.keys().filter(|name| !new.contains_key(*name)).collect()),
-        maintenance_change(feature_level, &current.spec, &content.spec),
+        maintenance_change(&current.spec, &content.spec),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() {
@@ -310,14 +300,10 @@ fn summary(
     parts.join("; ")
 }
 
-fn maintenance_change(
-    feature_level: u32,
-    old: &DeploymentSpec,
-    new: &DeploymentSpec,
-) -> Option<String> {
+fn maintenance_change(old: &DeploymentSpec, new: &DeploymentSpec) -> Option<String> {
     let has_maintenance =
         |spec: &DeploymentSpec| spec.routes.iter().any(RouteSpec::is_in_maintenance);
-    if feature_level < level::MAINTENANCE_EVENTS || has_maintenance(old) == has_maintenance(new) {
+    if has_maintenance(old) == has_maintenance(new) {
         return None;
     }
     Some(if has_maintenance(new) { "begin maintenance" } else { "end maintenance" }.to_owned())

@@ -9,7 +9,7 @@ use super::{leftovers, remains, resource};
 use crate::apply::data::{self, former_homes, retired_services, volume};
 use crate::apply::jobs::runs;
 use crate::apply::traffic::{address, slot_address};
-use crate::apply::{Tx, events, next_generation};
+use crate::apply::{Tx, events, next_generation, replay};
 use crate::store::Entity;
 use crate::{Counter, ServiceKey, State, shown_state};
 use jaco_model::command::{Reply, Step};
@@ -239,7 +239,7 @@ fn retire(tx: &mut Tx<'_>, id: &InstanceId) -> Result<(), Fault> {
     }
     let node = tx.state.nodes.get(&instance.node);
     if node.is_some_and(|node| node.status == NodeStatus::Down)
-        && tx.state.feature_level() >= level::LIVENESS_TIMES
+        && !tx.state.predates(replay::LIVENESS_TIMES)
     {
         mark_lost(&mut instance.status, tx.now);
     }
@@ -286,11 +286,10 @@ fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
     retired_services::record_database_home(tx, &replica);
     tx.state.take::<Replica>(id);
     former_homes::after_removal(tx.state, &replica);
-    let is_used_again = tx.state.feature_level() >= level::INDEX_REUSE;
     let key = (replica.deployment.clone(), replica.service.clone());
     slot_address::release_if_gone(tx, &key);
     // The replica id may be reused, but its instance ids must not be.
-    if (matches!(replica.slot, Slot::Node(_)) || is_used_again)
+    if !replay::is_used_once(tx.state, &replica.slot)
         && tx.state.floors.get(&key).is_none_or(|floor| floor.value < replica.generation)
     {
         tx.state.put(Counter::new(key, replica.generation));
@@ -333,7 +332,6 @@ fn set_rollout(tx: &mut Tx<'_>, rollout: &Rollout) -> Result<(), Fault> {
     tx.mark_changed(name);
     // Copy the failure to the revision, because the next rollout overwrites this record.
     if rollout.reason.is_some()
-        && tx.state.feature_level() >= level::RETRIES
         && let Some(record) = tx.state.revision(name, rollout.to)
     {
         tx.state.put(RevisionRecord { failure: rollout.reason.clone(), ..record.as_ref().clone() });
@@ -401,13 +399,11 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
     }
     take_of_deployment::<Rollout>(tx.state, name);
     tx.state.take::<Deployment>(name);
-    if tx.state.feature_level() >= level::INDEX_REUSE {
-        if !leftovers::may_exist(tx) {
-            take_of_deployment::<Counter<u32>>(tx.state, name);
-            take_of_deployment::<Counter<Generation>>(tx.state, name);
-        }
-        volume::forget_lost(tx, name);
+    if !leftovers::may_exist(tx) && !tx.state.predates(replay::INDEX_REUSE) {
+        take_of_deployment::<Counter<u32>>(tx.state, name);
+        take_of_deployment::<Counter<Generation>>(tx.state, name);
     }
+    replay::forget_lost_volumes(tx.state, name);
     address::release_deployment(tx, name);
     slot_address::release(tx, name);
     resource::remove_credentials(tx, name);

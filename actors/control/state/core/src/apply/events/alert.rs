@@ -5,7 +5,7 @@ use crate::State;
 use crate::apply::Tx;
 use jaco_model::entity::{ClusterEvent, EventType, Incident};
 use jaco_model::view::{Problem, ProblemKind};
-use jaco_model::{DeploymentName, Millis, NodeName, ServiceName, WallMs, level};
+use jaco_model::{DeploymentName, Millis, NodeName, ServiceName, WallMs};
 
 pub(in crate::apply) fn alert_began(tx: &mut Tx<'_>, incident: &Incident) {
     let Problem { kind, summary, .. } = &incident.problem;
@@ -25,9 +25,6 @@ pub(in crate::apply) fn alert_ended(
 }
 
 fn record_alert(tx: &mut Tx<'_>, incident: &Incident, ts: WallMs, to: &str, message: String) {
-    if tx.state.feature_level() < level::ALERT_EVENTS {
-        return;
-    }
     let Problem { kind, subject, deployment, .. } = &incident.problem;
     let mut event = ClusterEvent {
         ts,

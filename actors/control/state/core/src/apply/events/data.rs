@@ -36,10 +36,7 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
             let manner = if work.cause == PromotionCause::Auto { " automatically" } else { "" };
             ("promoting", format!("promoting the standby of {group} on {host}{manner}"))
         }
-        (DataPhase::Succeeded, DataWork::Promote(work))
-            if work.sync_record.is_some()
-                && tx.state.feature_level() >= jaco_model::level::QUIET_SYNC =>
-        {
+        (DataPhase::Succeeded, DataWork::Promote(work)) if work.sync_record.is_some() => {
             let files = format!("any other files are as of {}", work.data_as_of);
             (
                 "promoted",

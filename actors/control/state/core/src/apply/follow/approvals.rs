@@ -2,7 +2,7 @@
 
 use super::image_follow::{look_up_now, update_tag};
 use crate::Candidate;
-use crate::apply::{Tx, follow};
+use crate::apply::{Tx, follow, replay};
 use crate::rules::follow::conditions::{approval_advice, next_approval};
 use crate::rules::follow::image_follow::TagStatus;
 use jaco_model::access::Rights;
@@ -10,7 +10,7 @@ use jaco_model::command::Reply;
 use jaco_model::entity::{AuditType, DataChoice, Follow, FollowDuty, ImagePin};
 use jaco_model::image::canonical_reference;
 use jaco_model::view::{FollowState, FollowView};
-use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault};
 use std::collections::BTreeSet;
 
 const OTHER_APPROVER: &str = "approve it on a node, or with a token that has that right";
@@ -101,8 +101,7 @@ fn check_image_privilege(
     reference: &str,
     head: Option<&str>,
 ) -> Result<(), Fault> {
-    let feature_level = tx.state.feature_level();
-    if tx.rights().privileged || feature_level < level::ITEMISED_APPROVALS {
+    if tx.rights().privileged || tx.state.predates(replay::ITEMISED_APPROVALS) {
         return Ok(());
     }
     let Some((current, head)) = tx.state.current(name).zip(head) else { return Ok(()) };
@@ -113,7 +112,7 @@ fn check_image_privilege(
     let no_volumes = BTreeSet::new();
     let update =
         Candidate { spec: &current.spec, images: Some(&images), privileged_volumes: &no_volumes };
-    let checked = tx.state.check_unprivileged_at(feature_level, update);
+    let checked = tx.state.check_unprivileged(update);
     checked.map_err(|fault| fault.with("hint", OTHER_APPROVER))
 }
 

@@ -3,14 +3,14 @@
 //! Tested by the tests of `jaco_image_follow_core`.
 
 use super::image_update;
-use crate::apply::Tx;
+use crate::apply::{Tx, replay};
 use jaco_model::command::{Reply, TagChange, TagStep};
 use jaco_model::entity::{
     FollowDuty, FollowOutage, FollowedTag, ImageFollow, RevisionRecord, SkippedDigest,
 };
 use jaco_model::error::PullReason;
 use jaco_model::image::short_digest;
-use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of rolled back digests that stay for each tag.
@@ -117,8 +117,7 @@ pub(in crate::apply) fn on_revision(
             let earlier = BTreeSet::from_iter(record.digests_of(reference).into_values());
             digests.values().all(|digest| earlier.contains(digest))
         });
-        let keeps_skipped_head =
-            has_only_earlier_digests && tx.state.feature_level() >= level::APPROVALS;
+        let keeps_skipped_head = has_only_earlier_digests && !tx.state.predates(replay::APPROVALS);
         let is_set_anew = earlier_setting != Some(setting);
         if is_pinned_anew || before.is_some_and(|record| record.spec != current.spec) {
             tag.approved = None;
@@ -163,8 +162,7 @@ pub(in crate::apply) fn note_rollback(
         None => format!(" by {}", tx.identity),
     };
     let now = tx.now;
-    let may_pass =
-        tx.state.feature_level() >= level::APPROVALS && cause.is_some_and(is_registry_outage);
+    let may_pass = !tx.state.predates(replay::APPROVALS) && cause.is_some_and(is_registry_outage);
     for (reference, setting) in &current.spec.followed_images() {
         let restored = BTreeSet::from_iter(current.digests_of(reference).into_values());
         let replaced = BTreeSet::from_iter(undone.digests_of(reference).into_values());
@@ -217,7 +215,7 @@ pub(in crate::apply) fn pause(tx: &mut Tx<'_>, name: &DeploymentName, cause: &st
 /// Ends a pause, and has each tag looked up now.
 pub(in crate::apply) fn resume(tx: &mut Tx<'_>, name: &DeploymentName) {
     let version = tx.index;
-    let has_approvals = tx.state.feature_level() >= level::APPROVALS;
+    let has_approvals = !tx.state.predates(replay::APPROVALS);
     update(tx, name, |follow| {
         follow.pause = None;
         for tag in follow.tags.values_mut() {

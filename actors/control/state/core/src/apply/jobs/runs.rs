@@ -24,7 +24,7 @@ pub(in crate::apply) use commands::change;
 pub(in crate::apply) use history::purge;
 pub(in crate::apply) use interruptions::{cancel_stopped, cancel_unconfirmed, stop_commands_in};
 pub(in crate::apply) use progress::{
-    instance_ended, record_new_jobs, record_open_jobs, record_progress, report_exec,
+    instance_ended, record_new_jobs, record_progress, report_exec,
 };
 pub(in crate::apply) use schedules::{forget_due, set_back, skip_to_now, sync_schedules};
 pub(in crate::apply) use steps::step;

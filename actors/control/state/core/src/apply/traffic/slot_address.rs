@@ -3,13 +3,13 @@
 use super::address;
 use crate::ServiceKey;
 use crate::apply::Tx;
+use jaco_model::DeploymentName;
 use jaco_model::entity::{Instance, SlotAddress};
-use jaco_model::{DeploymentName, level};
 
 /// Allocates the missing addresses of an instance's slot. An exhausted pool is not an error: the
 /// service name then resolves to the container's own address.
 pub(in crate::apply) fn allocate(tx: &mut Tx<'_>, instance: &Instance) {
-    if tx.state.feature_level() < level::SLOT_ADDRESSES || instance.run.is_some() {
+    if instance.run.is_some() {
         return;
     }
     for scope in tx.state.scopes_of(instance) {

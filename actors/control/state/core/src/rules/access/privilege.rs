@@ -17,6 +17,7 @@ mod difference;
 mod timing;
 
 use crate::State;
+use crate::apply::replay;
 use data::Access;
 use jaco_model::data::Declaration;
 use jaco_model::entity::{ImagePin, ObjectKey, RevisionRecord, RolloutState};
@@ -24,7 +25,7 @@ use jaco_model::spec::{
     DeploymentSpec, FileMount, Isolation, Mount, MountKind, NetworkMode, ServiceSpec, VolumeSpec,
     is_free_bind, privileged_volume_field,
 };
-use jaco_model::{ErrorCode, Fault, ServiceName, level};
+use jaco_model::{ErrorCode, Fault, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The cluster setting with the host directories that any token may bind.
@@ -48,24 +49,12 @@ pub struct Candidate<'a> {
 impl State {
     /// Rejects a revision that needs the privileged right.
     pub fn check_unprivileged(&self, new: Candidate<'_>) -> Result<(), Fault> {
-        self.check_unprivileged_at(level::NEWEST, new)
-    }
-
-    /// Like [`State::check_unprivileged`], by the rules of a feature level, which all members share.
-    pub(crate) fn check_unprivileged_at(
-        &self,
-        feature_level: u32,
-        new: Candidate<'_>,
-    ) -> Result<(), Fault> {
-        let refused = self.privileged_refusals(feature_level, new);
+        let refused = self.privileged_refusals(new);
         let hint = if refused.iter().all(|refusal| refusal.change == difference::IMAGE) {
             "`jaco apply --resolve-image changed` keeps the deployed image"
         } else {
             "remove these fields, or leave the service as it is deployed"
         };
-        if feature_level < level::FOLLOW_WORDS {
-            return refuse(&refused, hint);
-        }
         // A revision may come from a follow, which has no token.
         let hint = format!("{hint}; or have an admin grant the right with --allow-privileged");
         refuse_for("this revision", &refused, &hint)
@@ -74,10 +63,10 @@ impl State {
     /// Returns all changes of a revision that need the privileged right, in the words of the refusal.
     /// That names only the first fields of a service, so the others get further items.
     pub fn privileged_changes(&self, new: Candidate<'_>) -> Vec<String> {
-        self.privileged_refusals(level::NEWEST, new).iter().flat_map(Refusal::describe).collect()
+        self.privileged_refusals(new).iter().flat_map(Refusal::describe).collect()
     }
 
-    fn privileged_refusals(&self, feature_level: u32, new: Candidate<'_>) -> Vec<Refusal> {
+    fn privileged_refusals(&self, new: Candidate<'_>) -> Vec<Refusal> {
         let judge = Judge::new(self, new.privileged_volumes);
         let current = self.current(&new.spec.name).map(AsRef::as_ref);
         let kept = current.map(|record| judge.project_paths(&record.spec)).unwrap_or_default();
@@ -89,7 +78,7 @@ impl State {
         });
         for service @ ServiceSpec { name, .. } in new.spec.all_services() {
             let mut change = difference::of(current, new, service);
-            if change.is_none() && feature_level >= level::PRIVILEGED_TIMING {
+            if change.is_none() && !self.predates(replay::PRIVILEGED_TIMING) {
                 let old = current.and_then(|record| record.spec.runnable(name.as_str()));
                 change = old.and_then(|old| timing::difference(service, old));
             }

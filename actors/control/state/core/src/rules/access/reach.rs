@@ -13,10 +13,11 @@ mod neighbours;
 mod spec;
 
 use crate::State;
+use crate::apply::replay;
 use jaco_model::access::Rights;
 use jaco_model::entity::{Approval, ImagePin, RevisionRecord};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -64,17 +65,16 @@ impl fmt::Display for ReachItem {
 
 /// Returns the error for a confined token that would add items to the reach of a deployment.
 pub fn beyond_reach(deployment: &DeploymentName, added: &[ReachItem]) -> Fault {
-    beyond_reach_at(level::NEWEST, deployment, added)
-}
-
-/// Like [`beyond_reach`], in the words that the state machine stores at a feature level.
-fn beyond_reach_at(feature_level: u32, deployment: &DeploymentName, added: &[ReachItem]) -> Fault {
     let mut listed: Vec<_> = added.iter().take(LISTED_MAX).map(ToString::to_string).collect();
     if added.len() > LISTED_MAX {
         listed.push(format!("and {} more", added.len() - LISTED_MAX));
     }
     let listed = listed.join(", ");
-    let (refusal, hint) = reach_words(feature_level, deployment);
+    // The words name the scope, which a token or a follow may have.
+    let refusal =
+        format!("the scope deploy:{deployment} may not add access outside the deployment");
+    let hint = "make this change once with the scope `deploy` or `admin`, or on a node; later \
+                revisions can then keep it";
     Fault::new(ErrorCode::Forbidden, format!("{refusal}: {listed}"))
         .beyond_reach()
         .with_deployment(deployment)
@@ -82,32 +82,11 @@ fn beyond_reach_at(feature_level: u32, deployment: &DeploymentName, added: &[Rea
         .with("hint", hint)
 }
 
-/// Returns the sentence and the hint. The newest name the scope, which a token or a follow may have.
-fn reach_words(feature_level: u32, deployment: &DeploymentName) -> (String, &'static str) {
-    let addition = if feature_level >= level::PLAIN_WORDS {
-        "access outside the deployment"
-    } else {
-        "to its reach"
-    };
-    if feature_level >= level::FOLLOW_WORDS {
-        let hint = "make this change once with the scope `deploy` or `admin`, or on a node; later \
-                    revisions can then keep it";
-        return (format!("the scope deploy:{deployment} may not add {addition}"), hint);
-    }
-    let hint = "make this change once with the scope `deploy` or `admin`, or on a node; the token \
-                can then keep it";
-    (format!("a token for \"{deployment}\" may not add {addition}"), hint)
-}
-
-fn refuse_any(
-    state: &State,
-    deployment: &DeploymentName,
-    added: BTreeSet<ReachItem>,
-) -> Result<(), Fault> {
+fn refuse_any(deployment: &DeploymentName, added: BTreeSet<ReachItem>) -> Result<(), Fault> {
     if added.is_empty() {
         return Ok(());
     }
-    Err(beyond_reach_at(state.feature_level(), deployment, &Vec::from_iter(added)))
+    Err(beyond_reach(deployment, &Vec::from_iter(added)))
 }
 
 impl State {
@@ -121,7 +100,7 @@ impl State {
         if rights.deploys_all() {
             return Ok(());
         }
-        refuse_any(self, &spec.name, self.added_reach(spec))
+        refuse_any(&spec.name, self.added_reach(spec))
     }
 
     /// Fails if a caller with `rights` is confined, and would read a backup target that none of the
@@ -137,7 +116,7 @@ impl State {
         if rights.deploys_all() || backups.any(|backup| backup.to == target) {
             return Ok(());
         }
-        refuse_any(self, deployments[0], [ReachItem::backup_target(target)].into())
+        refuse_any(deployments[0], [ReachItem::backup_target(target)].into())
     }
 
     /// Like [`State::check_reach`], for a rollback to `target`.
@@ -154,7 +133,7 @@ impl State {
         // No registry is asked, so a repository needs a credential if there is one for it.
         let pulled = target.images.values().filter(|pin| !pin.local);
         added.extend(pulled.filter_map(|pin| self.withheld_credential(name, &pin.reference)));
-        refuse_any(self, name, added)
+        refuse_any(name, added)
     }
 
     /// Returns all that a confined token would be refused for, in a revision that was decided with
@@ -181,7 +160,7 @@ impl State {
         // Nothing may keep a route from getting its guard back. The owner of an auth service can
         // still withdraw its consent.
         let adds_auth_service = added.iter().any(ReachItem::is_auth_service);
-        if adds_auth_service && self.feature_level() >= level::REGAINED_REACH {
+        if adds_auth_service && !self.predates(replay::REGAINED_REACH) {
             for earlier in self.kept_records(&spec.name) {
                 let reach = self.reach(&earlier.spec);
                 added.retain(|item| !(item.is_auth_service() && reach.contains(item)));
@@ -195,7 +174,7 @@ impl State {
     fn held_records(&self, name: &DeploymentName) -> Vec<&RevisionRecord> {
         let Some(current) = self.current(name) else { return Vec::new() };
         let mut held = vec![&**current];
-        if self.feature_level() >= level::REGAINED_REACH && self.is_by_confined_token(current) {
+        if !self.predates(replay::REGAINED_REACH) && self.is_by_confined_token(current) {
             let previous = self.deployments.get(name).and_then(|deployment| deployment.previous);
             held.extend(previous.and_then(|number| self.revision(name, number)).map(AsRef::as_ref));
         }
@@ -216,21 +195,5 @@ impl State {
     ) -> impl Iterator<Item = &RevisionRecord> + use<'_> {
         let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
         self.revisions.range(all).rev().map(|(_, record)| &**record)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_refusal_keeps_its_words_up_to_level_6() {
-        let added = [ReachItem::new("domain", "a.test")];
-        let message = |level| beyond_reach_at(level, &"shop".into(), &added).message;
-        assert_eq!(message(6), "a token for \"shop\" may not add to its reach: domain a.test");
-        assert_eq!(
-            message(7),
-            "a token for \"shop\" may not add access outside the deployment: domain a.test"
-        );
     }
 }

@@ -2,13 +2,17 @@
 
 use crate::State;
 use jaco_model::entity::Node;
-use jaco_model::{ErrorCode, Fault, NodeId, level};
-use std::collections::BTreeMap;
+use jaco_model::level;
 
 impl State {
     /// Returns the active feature level.
     pub fn feature_level(&self) -> u32 {
         self.cluster.as_ref().map_or(1, |cluster| cluster.feature_level)
+    }
+
+    /// Returns true if there is a cluster, and it has yet to be raised to [`level::FLOOR`].
+    pub fn is_below_floor(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.feature_level < level::FLOOR)
     }
 
     /// Returns the nodes whose version does not support `level`, sorted by id.
@@ -21,40 +25,6 @@ impl State {
     pub fn supported_level(&self) -> u32 {
         let levels = self.nodes.values().map(|node| level::of_version(&node.facts.version));
         levels.min().unwrap_or(1)
-    }
-
-    /// Returns true if a raise to `level` starts the listing of the members' keys.
-    pub fn starts_listing_keys(&self, level: u32) -> bool {
-        self.feature_level() < level::MEMBER_KEYS && level >= level::MEMBER_KEYS
-    }
-
-    /// Checks that a raise to `level` with these keys locks out no member.
-    ///
-    /// # Errors
-    /// If a member with peers has no key in `keys`.
-    pub fn check_member_keys(
-        &self,
-        level: u32,
-        keys: &BTreeMap<NodeId, String>,
-    ) -> Result<(), Fault> {
-        let has_ca = self.cluster.as_ref().is_some_and(|cluster| cluster.trust.is_some());
-        let unknown = self.nodes.values().filter(|node| !keys.contains_key(&node.id));
-        let unknown: Vec<&str> = unknown.map(|node| node.name.as_str()).collect();
-        if !self.starts_listing_keys(level)
-            || !has_ca
-            || self.nodes.len() == 1
-            || unknown.is_empty()
-        {
-            return Ok(());
-        }
-        let message = format!(
-            "feature level {level} admits members by their keys, and the leader has not received \
-             the key of {}",
-            unknown.join(", ")
-        );
-        Err(Fault::new(ErrorCode::NodeUnreachable, message)
-            .with_host(unknown.join(","))
-            .with("hint", "start or remove each node that is down, then try again"))
     }
 
     /// Updates the time since which all nodes support a higher level.

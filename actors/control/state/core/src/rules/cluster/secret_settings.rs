@@ -2,7 +2,6 @@
 
 use crate::State;
 use jaco_model::entity::{SecretKey, SecretSetting};
-use jaco_model::level;
 use std::collections::BTreeMap;
 
 /// Identifies the values of the cluster's `acme_*` keys.
@@ -18,11 +17,7 @@ impl State {
         self.secret_settings.get(SecretKey::Heartbeat.section()).map(AsRef::as_ref)
     }
 
-    /// Returns the default below the level from which these settings apply without a restart.
     pub fn acme_settings(&self) -> AcmeSettings {
-        if self.feature_level() < level::SECRET_SETTINGS {
-            return AcmeSettings::default();
-        }
         let plain = self.cluster.iter().flat_map(|cluster| &cluster.settings);
         let plain = plain.map(|(key, value)| (key, value.as_str()));
         let secret =

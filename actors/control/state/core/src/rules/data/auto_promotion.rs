@@ -17,9 +17,10 @@
 use super::data_group::DataGroup;
 use super::data_lease::NoLease;
 use crate::State;
+use crate::apply::replay;
 use jaco_model::entity::{DataPhase, FlapDamping, LostPrimary, NodeStatus, Standby};
 use jaco_model::spec::{Failover, StandbySpec};
-use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use std::fmt;
 
 /// The time after a promotion in which `sync` waits for at least [`StandbySpec::MIN_AFTER`], so that
@@ -150,9 +151,7 @@ impl State {
             return Some(AutoObstacle::Switching);
         }
         // The lack of a lease is only a consequence of that.
-        if self.feature_level() >= level::QUIET_SYNC
-            && let Some(obstacle) = self.obstacle_of_sync(group)
-        {
+        if let Some(obstacle) = self.obstacle_of_sync(group) {
             return Some(obstacle);
         }
         if node.status == NodeStatus::Down {
@@ -215,7 +214,7 @@ impl State {
             return StandbySpec::AFTER;
         }
         // No load has stalled a host that was shut down in order.
-        if record.has_last_point && self.feature_level() >= level::QUIET_SYNC {
+        if record.has_last_point && !self.predates(replay::QUIET_SYNC) {
             return Millis(0);
         }
         let lost_at = lost.map_or(self.cluster_time(), |lost| lost.since);

@@ -22,10 +22,11 @@
 
 use super::data_group::DataGroup;
 use crate::State;
+use crate::apply::replay;
 use crate::rules::deploy::lease::VOTERS_MIN;
+use jaco_model::NodeId;
 use jaco_model::entity::{Instance, NodeStatus, StandbyPhase};
 use jaco_model::spec::{Failover, StandbySpec};
-use jaco_model::{NodeId, level};
 
 /// The reason why no automatic promotion could follow the loss of a group's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +124,7 @@ impl State {
 
     /// A group that is entering sync has a sync record already, so it has its lease once it is in sync.
     fn has_left_sync(&self, group: &DataGroup) -> bool {
-        self.feature_level() >= level::QUIET_SYNC
+        !self.predates(replay::QUIET_SYNC)
             && self.effective_failover(group) == Failover::Manual
             && self.sync_record(&group.key).is_none()
     }
@@ -158,7 +159,7 @@ impl State {
     /// Returns true if the reports of a node take up or withdraw leases. The reports of a node that
     /// is down do not, because a promotion may count on the leases that it had at its loss.
     pub fn may_change_data_leases(&self, node: &NodeId) -> bool {
-        self.feature_level() >= level::STANDBYS && self.is_alive(node)
+        self.is_alive(node)
     }
 
     /// Judges a standby for both the lease and the promotion, so that a lease stops a primary only

@@ -134,12 +134,6 @@ impl State {
         format!("jaco move {}", distinct_arguments_for(key, self.needs_exact_name(key)))
     }
 
-    /// Like [`State::command_for_group`], for an error that the state machine stores.
-    pub fn stored_command_for_group(&self, verb: &str, key: &GroupKey) -> String {
-        let names_first_replica = self.feature_level() >= jaco_model::level::PLAIN_WORDS;
-        command_for(verb, key, names_first_replica && self.needs_exact_name(key))
-    }
-
     /// Returns true if the short name of a group stands for further groups too.
     fn needs_exact_name(&self, key: &GroupKey) -> bool {
         if key.is_project() {

@@ -1,13 +1,14 @@
 //! Volumes that were removed from a member's engine behind the cluster's back, as by a prune.
 
 use crate::State;
+use crate::apply::replay;
+use jaco_model::NodeId;
 use jaco_model::entity::Volume;
-use jaco_model::{NodeId, level};
 
 impl State {
     /// Returns true if an instance waits because its node no longer has the volume.
     pub fn is_missing(&self, volume: &Volume) -> bool {
-        self.feature_level() >= level::LOST_DATA && self.is_awaited(&volume.name, &volume.node)
+        !self.predates(replay::LOST_DATA) && self.is_awaited(&volume.name, &volume.node)
     }
 
     pub(crate) fn is_awaited(&self, name: &str, node: &NodeId) -> bool {

@@ -5,6 +5,7 @@
 
 use super::data_group::DataGroup;
 use crate::State;
+use crate::apply::replay;
 use crate::rules::deploy::instances::{host_of, target_hash};
 use jaco_model::entity::{
     DataOperation, DataPhase, Desired, Drain, Instance, MoveWork, Node, NodeStatus, Replica, Run,
@@ -12,7 +13,7 @@ use jaco_model::entity::{
 };
 use jaco_model::name::replica_in;
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{Fault, NodeId, ReplicaId, RunId, ServiceName, level};
+use jaco_model::{Fault, NodeId, ReplicaId, RunId, ServiceName};
 use std::fmt;
 
 /// The reason why a move that has stopped nothing does not go on.
@@ -88,7 +89,7 @@ impl State {
     /// it would not be tried again for an hour.
     fn is_repairing_firewall(&self, node: &NodeId) -> bool {
         let node = self.nodes.get(node);
-        self.feature_level() >= level::PATIENT_MOVES
+        !self.predates(replay::PATIENT_MOVES)
             && node.is_some_and(|node| node.has_condition(Node::ISOLATION_UNAVAILABLE))
     }
 

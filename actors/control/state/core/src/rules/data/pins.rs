@@ -1,13 +1,13 @@
 //! Pins: the constraints by which an apply keeps a service on the node of its project paths, or of
-//! an uploaded file that it shares. From feature level 7 they move with a switch.
+//! an uploaded file that it shares. They move with a switch.
 //!
 //! Tested by `testdata/apply/moved_paths.txt` of the API.
 
 use super::data_group::DataGroup;
 use crate::State;
+use crate::apply::replay;
 use jaco_model::data::DataSource;
 use jaco_model::entity::RevisionRecord;
-use jaco_model::level;
 use jaco_model::spec::{Constraint, ConstraintKey, ServiceSpec};
 
 /// The services of a current revision that are pinned to one node, and that a group would take along.
@@ -23,7 +23,7 @@ impl State {
     /// Returns `None` if no service of the group has a pin that a switch could change. A group that
     /// has no data yet starts where the apply has put it.
     pub(crate) fn pinned_services(&self, group: &DataGroup) -> Option<PinnedServices<'_>> {
-        if self.feature_level() < level::MOVES || group.node.is_none() {
+        if self.predates(replay::MOVES) || group.node.is_none() {
             return None;
         }
         let record: &RevisionRecord = self.current(&group.key.deployment)?;

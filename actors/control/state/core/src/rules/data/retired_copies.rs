@@ -8,6 +8,7 @@
 
 use super::data_group::DataGroup;
 use crate::State;
+use crate::apply::replay;
 use crate::rules::deploy::instances::host_of;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{Part, PartKind, PromoteWork, Role, Slot, Unsaved, VolumeCopy};
@@ -110,7 +111,7 @@ impl State {
     /// Returns true for a copy of a volume that a deployment has left when it was deleted. It belongs
     /// to whichever one mounts that volume now. The same host path may be other data on each node.
     fn is_inherited(&self, copy: &VolumeCopy) -> bool {
-        self.feature_level() >= jaco_model::level::RENAMED_COPIES
+        !self.predates(replay::RENAMED_COPIES)
             && copy.role.is_set_aside()
             && !copy.is_directory()
             && !self.deployments.contains_key(&copy.group.deployment)

@@ -15,9 +15,10 @@
 
 use super::data_group::DataGroup;
 use crate::State;
+use crate::apply::replay;
 use crate::rules::deploy::assessment::{Verdict, assess_instance};
 use jaco_model::entity::{DataOperation, Role, SyncRecord, VolumeCopy};
-use jaco_model::{Millis, NodeId, ReplicaId, WallMs, level};
+use jaco_model::{Millis, NodeId, ReplicaId, WallMs};
 use std::collections::BTreeMap;
 
 /// The time for which an old primary stays after its check.
@@ -43,7 +44,7 @@ impl State {
     pub fn expects_same_data(&self, operation: &DataOperation) -> bool {
         let has_last_point =
             self.record_of_promotion(operation).is_some_and(|record| record.has_last_point);
-        self.is_lossless(operation) || (has_last_point && self.feature_level() >= level::QUIET_SYNC)
+        self.is_lossless(operation) || (has_last_point && !self.predates(replay::QUIET_SYNC))
     }
 
     /// Returns the volume copies that such promotions have retired on a node, in one set for each.

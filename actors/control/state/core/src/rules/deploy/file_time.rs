@@ -7,7 +7,7 @@
 use crate::State;
 use jaco_model::entity::RevisionRecord;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{ContentId, DeploymentName, Revision, WallMs, level};
+use jaco_model::{ContentId, DeploymentName, Revision, WallMs};
 use std::collections::BTreeMap;
 
 impl State {
@@ -30,9 +30,6 @@ impl State {
     ) -> BTreeMap<ContentId, WallMs> {
         let name = &spec.name;
         let mut times = BTreeMap::new();
-        if self.feature_level() < level::FILE_TIMES {
-            return times;
-        }
         let current = self.current(name);
         // Files have whole seconds, and two versions must not share one.
         let earlier = current.iter().flat_map(|record| record.file_times.values());

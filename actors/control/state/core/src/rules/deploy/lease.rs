@@ -1,8 +1,8 @@
 //! Decides which singletons and jobs run under a lease.
 
 use crate::State;
+use crate::apply::replay;
 use jaco_model::entity::{Instance, Slot};
-use jaco_model::level;
 use jaco_model::spec::{NodeLossAction, VolumeSpec};
 
 /// With fewer voters, losing one loses the quorum. A lease would then stop the singleton on a
@@ -21,7 +21,7 @@ impl State {
             volume.is_node_local() && (volume.recreate_after.is_none() || job.is_some())
         };
         job.map_or(service.singleton, |job| job.retries_on_node_loss && instance.run.is_none())
-            && self.feature_level() >= level::LEASES
+            && !self.predates(replay::LEASES)
             && matches!(instance.slot, Slot::Index(_))
             && service.on_node_loss.action == NodeLossAction::Reschedule
             && service.placement.hosts.len() != 1

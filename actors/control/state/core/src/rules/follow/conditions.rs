@@ -9,7 +9,7 @@ use jaco_model::entity::{
     Approval, Consent, DataChoice, Follow, FollowDuty, FollowHold, Refusal, RolloutState,
 };
 use jaco_model::view::{FollowState, FollowView, GitFollowView};
-use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
 use std::sync::Arc;
 
 /// Fails if an admin with the rights `caller` may not give a follow the rights `wanted`.
@@ -145,7 +145,7 @@ impl State {
 
     fn with_way_on(&self, follow: &Follow, mut refusal: Fault) -> Fault {
         refusal.remove_approvable_items();
-        if self.feature_level() < level::APPROVALS || follow.tried.is_none() {
+        if follow.tried.is_none() {
             return refusal.with("next", apply_advice(follow));
         }
         let asks_consent = Consent::asked_by(&refusal).is_some();

@@ -7,6 +7,7 @@
 
 use super::update_backups::UpdateBackups;
 use crate::State;
+use crate::apply::replay;
 use jaco_model::access::Rights;
 use jaco_model::data::{mount_tables, path_changes};
 use jaco_model::entity::{
@@ -14,7 +15,7 @@ use jaco_model::entity::{
     SkippedDigest,
 };
 use jaco_model::spec::{FollowImage, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A tag that the current revision of a deployment follows.
@@ -104,7 +105,7 @@ impl<'a> FollowedImage<'a> {
     pub fn unread_digests(&self, head: &str) -> BTreeSet<String> {
         let is_skipped = self.tag.skipped.iter().any(|skipped| skipped.digest == head);
         let mut unread = BTreeSet::new();
-        if self.state.feature_level() < level::APPROVALS || self.setting.notify || is_skipped {
+        if self.state.predates(replay::APPROVALS) || self.setting.notify || is_skipped {
             return unread;
         }
         for (service, running) in self.record.digests_of(self.reference) {

@@ -5,7 +5,7 @@ use super::image_follow::{FollowedImage, TagStatus};
 use jaco_model::entity::Follow;
 use jaco_model::image::{familiar, short_digest};
 use jaco_model::view::{FollowState, FollowView};
-use jaco_model::{ErrorCode, Fault, Revision, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Revision, WallMs};
 
 const APPLY_ADVICE: &str = "to update it, run `jaco apply` in the project";
 
@@ -77,9 +77,6 @@ impl FollowedImage<'_> {
     }
 
     fn with_approval_advice(&self, reason: &Fault) -> Fault {
-        if self.state.feature_level() < level::APPROVALS {
-            return reason.clone();
-        }
         let id = short_digest(self.tag.head.as_deref().unwrap_or_default());
         reason.clone().with("next", approve_advice(self.deployment(), id))
     }

@@ -1,10 +1,11 @@
 //! One-shots that have ended. Only a user's command runs them again.
 
 use crate::State;
+use crate::apply::replay;
 use crate::injected_bugs::{InjectedBug, is_injected};
+use jaco_model::NodeId;
 use jaco_model::entity::{Desired, Instance, InstanceState};
 use jaco_model::spec::{HealthcheckTest, RestartCondition};
-use jaco_model::{NodeId, level};
 use std::sync::Arc;
 
 impl State {
@@ -24,13 +25,10 @@ impl State {
             }
             _ => false,
         };
-        // The drain of an older member waits until the node has no instance at all.
-        let is_supported =
-            || self.feature_level().max(self.supported_level()) >= level::LASTING_COMPLETION;
         has_ended
             && instance.desired == Desired::Run
             && status.in_place_done >= instance.in_place
-            && is_supported()
+            && !replay::drains_finished_instances(self)
     }
 
     /// Returns true if the instance accepted connections, and is no job. A passed check or a
@@ -60,6 +58,6 @@ impl State {
 
     /// Returns true if the instance stays in the state when its node is removed.
     pub(crate) fn outlives_node(&self, instance: &Instance) -> bool {
-        self.feature_level() >= level::LASTING_COMPLETION && self.is_finished(instance)
+        !self.predates(replay::LASTING_COMPLETION) && self.is_finished(instance)
     }
 }

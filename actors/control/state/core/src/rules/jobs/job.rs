@@ -1,20 +1,19 @@
 //! The jobs of a revision: services in a job mode, and those that others wait for.
-//!
-//! Below [`level::JOBS`] there are none, and an awaited service is handled like any other.
 
 use crate::State;
+use crate::apply::replay;
 use crate::rules::deploy::instances::{host_of, is_up_to_date, target_hash};
 use jaco_model::entity::{
     Desired, Instance, InstanceState, NodeStatus, Replica, RevisionRecord, RevisionStatus, Rollout,
     RolloutState, RunState, Trigger,
 };
 use jaco_model::spec::{JobSpec, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 
 impl State {
     /// Returns the settings of a job of the current revision.
     pub fn job(&self, deployment: &DeploymentName, service: &ServiceName) -> Option<JobSpec> {
-        if self.feature_level() < level::JOBS {
+        if self.predates(replay::JOBS) {
             return None;
         }
         let record = self.current(deployment)?;
@@ -36,7 +35,7 @@ impl State {
         if !is_scheduled && target_hash(self, deployment, service) == Some(&instance.spec_hash) {
             return current;
         }
-        if self.feature_level() < level::JOBS {
+        if self.predates(replay::JOBS) {
             return None;
         }
         let (own_spec, own_service) = self.specs_of(instance)?;

@@ -4,18 +4,19 @@
 //! |---|---|
 //! | has succeeded after the time of the new data | yes |
 //! | is at work, or has yet to start | yes |
-//! | has failed after that time | from feature level 7, because it may have succeeded on the new data |
+//! | has failed after that time | yes, because it may have succeeded on the new data |
 //! | has failed otherwise | only if it mounts the data, like any service that the switch has stopped |
 //! | is waived, was canceled, or has a schedule | no |
 //!
 //! Tested by `71_restores.txt` and `76_promotions.txt` of the scheduler.
 
 use crate::State;
+use crate::apply::replay;
 use crate::rules::data::data_group::DataGroup;
 use crate::rules::deploy::instances::is_up_to_date;
 use jaco_model::entity::{Instance, InstanceState, Replica};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
-use jaco_model::{ServiceName, WallMs, level};
+use jaco_model::{ServiceName, WallMs};
 use std::collections::BTreeSet;
 
 /// The slot of a job whose work may be in a group's data.
@@ -66,7 +67,7 @@ impl State {
     /// Returns true for a failure that a switch to data of the time `point` makes void. It would
     /// otherwise keep the job's dependants from starting.
     pub(crate) fn has_failed_since(&self, job: &Instance, point: WallMs) -> bool {
-        self.feature_level() >= level::RESTORE_OPTIONS
+        !self.predates(replay::RESTORE_OPTIONS)
             && job.status.state == InstanceState::Failed
             && job.status.since > point
     }

@@ -1,9 +1,10 @@
 //! Lookups of runs, and whether one has started or can move.
 
+use crate::apply::replay;
 use crate::rules::deploy::instances::shown_state;
 use crate::{ServiceKey, State};
 use jaco_model::entity::{Desired, Instance, InstanceState, Run, RunState, Trigger};
-use jaco_model::{DeploymentName, Fault, level};
+use jaco_model::{DeploymentName, Fault};
 use std::sync::Arc;
 
 impl State {
@@ -82,7 +83,7 @@ impl State {
     pub fn is_movable(&self, run: &Run) -> bool {
         let instance = run.instance.as_ref().and_then(|id| self.instances.get(id));
         let own_spec = instance.and_then(|instance| instance.run.as_ref());
-        self.feature_level() >= level::MOVING_RUNS
+        !self.predates(replay::MOVING_RUNS)
             && run.schedule_name().is_some()
             && self.is_unstarted(run)
             && own_spec.is_none_or(|spec| !spec.service.writes_data())

@@ -1,10 +1,11 @@
 //! IPAM queries: allocated blocks, idle blocks and free addresses.
 
+use crate::apply::replay;
 use crate::{FreeBlocks, State};
 use imbl::OrdSet;
 use ipnet::Ipv4Net;
 use jaco_model::entity::{Block, Instance, Ipam, NodeFacts, Scope, ScopeRecord};
-use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -157,9 +158,8 @@ impl State {
         users.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(b.0)));
         let users: Vec<String> =
             users.iter().take(USERS_NAMED).map(|(scope, n)| format!("{scope}: {n}")).collect();
-        // The error is stored with the replica, so its text must be the same in older versions.
         let can_grow =
-            self.feature_level() >= level::POOL_GROWTH && pool.prefix_len() > Ipam::POOL_PREFIXES.0;
+            !self.predates(replay::POOL_GROWTH) && pool.prefix_len() > Ipam::POOL_PREFIXES.0;
         let hint = if quarantined > 0 {
             "addresses that were given back are free again within a minute"
         } else if can_grow && let Some(doubled) = pool.supernet() {

@@ -4,7 +4,7 @@ use super::address::all_host_addresses;
 use crate::State;
 use jaco_model::entity::{ClusterMeta, Node};
 use jaco_model::spec::EntrySettings;
-use jaco_model::{Fault, level, prose};
+use jaco_model::{Fault, prose};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// Returns the parsed settings, if they set an entry.
 pub(crate) fn entry_settings_of(cluster: &ClusterMeta) -> Option<Arc<EntrySettings>> {
     let settings = EntrySettings::parse(&cluster.settings).ok()?;
-    (settings.is_set() && cluster.feature_level >= level::ENTRY).then(|| Arc::new(settings))
+    settings.is_set().then(|| Arc::new(settings))
 }
 
 impl State {
@@ -20,9 +20,6 @@ impl State {
     /// checked against the nodes again, so the removal of a listed node blocks no other change.
     pub(crate) fn check_entry_settings(&self, next: &ClusterMeta) -> Result<(), Fault> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
-        if cluster.feature_level < level::ENTRY {
-            return Ok(());
-        }
         let old = EntrySettings::parse(&cluster.settings).unwrap_or_default();
         let new = EntrySettings::parse(&next.settings)?;
         let members = BTreeSet::from_iter(self.nodes.values().map(|node| node.name.as_str()));

@@ -1,5 +1,5 @@
 //! Tests of tokens, and of what they may reach.
 
-mod reach;
+pub(crate) mod reach;
 mod shared_networks;
 mod tokens;

@@ -2,8 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
-mod levels;
-
 use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness};
 use crate::runs;
@@ -72,11 +70,11 @@ const FEATURES: [Feature; 24] = [
     }),
 ];
 
-fn web(spec: &mut DeploymentSpec) -> &mut ServiceSpec {
+pub(crate) fn web(spec: &mut DeploymentSpec) -> &mut ServiceSpec {
     spec.services.get_mut("web").unwrap()
 }
 
-fn container(spec: &mut DeploymentSpec) -> &mut ContainerSpec {
+pub(crate) fn container(spec: &mut DeploymentSpec) -> &mut ContainerSpec {
     &mut web(spec).container
 }
 
@@ -101,7 +99,7 @@ fn join(spec: &mut DeploymentSpec, key: &str, network: NetworkSpec, alias: &str)
     container(spec).networks.push(NetworkAttachment { network, aliases, ..Default::default() });
 }
 
-fn route(domain: &str, path: &str) -> RouteSpec {
+pub(crate) fn route(domain: &str, path: &str) -> RouteSpec {
     fixtures::route(domain, path, TlsMode::Off)
 }
 
@@ -137,7 +135,7 @@ fn request(name: &str, change: impl FnOnce(&mut DeploymentSpec)) -> ApplyDeploym
     fixtures::apply_request(spec)
 }
 
-fn apply(name: &str, change: impl FnOnce(&mut DeploymentSpec)) -> Command {
+pub(crate) fn apply(name: &str, change: impl FnOnce(&mut DeploymentSpec)) -> Command {
     Command::Apply(Box::new(request(name, change)))
 }
 
@@ -150,23 +148,23 @@ fn build(reference: &str, id: &str) -> ImagePin {
     ImagePin { local: true, ..ImagePin::registry(reference, id) }
 }
 
-fn rollback(to: u64) -> Command {
+pub(crate) fn rollback(to: u64) -> Command {
     Command::Rollback(Rollback { to: Some(Revision(to)), ..fixtures::rollback_request("shop") })
 }
 
 /// A cluster with neighbours of `shop`, and a token for it that has the privileged right.
-struct World(Harness);
+pub(crate) struct World(pub(crate) Harness);
 
 impl World {
-    fn new() -> World {
+    pub(crate) fn new() -> World {
         World::with_right(true)
     }
 
-    fn with_right(privileged: bool) -> World {
+    pub(crate) fn with_right(privileged: bool) -> World {
         let mut world = World(Harness::initialised());
         let rights = Rights { scopes: ["deploy:shop".parse().unwrap()].into(), privileged };
         let (name, secret_hash) = ("ci".into(), "ab".repeat(32));
-        raise_level(&mut world.0, level::TOKENS);
+        raise_level(&mut world.0, 6);
         world.local(Command::IssueToken(Box::new(NewToken {
             name,
             secret_hash,
@@ -182,11 +180,11 @@ impl World {
         world
     }
 
-    fn local(&mut self, command: Command) {
+    pub(crate) fn local(&mut self, command: Command) {
         self.0.run(command).unwrap();
     }
 
-    fn token(&mut self, command: Command) -> Result<(), Fault> {
+    pub(crate) fn token(&mut self, command: Command) -> Result<(), Fault> {
         let (index, state) = (self.0.state.applied_index + 1, &mut self.0.state);
         let mut envelope = fixture::envelope(u64::MAX - index, self.0.clock, command);
         (envelope.token, envelope.identity) = (state.tokens.keys().next().cloned(), "ci".into());
@@ -194,7 +192,7 @@ impl World {
     }
 
     /// Returns the additions for which the token's command is refused; none if it is accepted.
-    fn additions(&mut self, command: Command) -> String {
+    pub(crate) fn additions(&mut self, command: Command) -> String {
         let before = self.0.state.revisions.clone();
         let Err(fault) = self.token(command) else { return String::new() };
         assert_eq!(
@@ -465,6 +463,7 @@ fn disabled_services_and_runs_add_nothing_to_the_reach() {
 #[test]
 fn a_new_command_for_a_privileged_service_needs_the_right() {
     let mut world = World::new();
+    raise_level(&mut world.0, level::NEWEST);
     let privileged = |spec: &mut DeploymentSpec| {
         container(spec).security.privileged = true;
         runs::set(web(spec), "cron", "tidy");

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// Three ready voters: `n1`, `b` and `c`.
 fn three_voters() -> Harness {
     let mut harness = Harness::initialised();
-    raise_level(&mut harness, level::DEFECTS);
+    raise_level(&mut harness, level::FLOOR);
     harness.add_node("b", 12);
     harness.add_node("c", 13);
     let voters: Vec<u64> = harness.state.nodes.values().map(|node| node.raft_id).collect();

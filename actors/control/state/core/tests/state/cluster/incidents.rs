@@ -1,5 +1,6 @@
 //! Incidents: repeated and outdated changes, the limit, and a clock that is set back.
 
+use crate::feature_level::raise_level;
 use crate::fixture::{Harness, START};
 use jaco_model::WallMs;
 use jaco_model::command::{Command, IncidentChange};
@@ -10,16 +11,11 @@ use jaco_model::view::{Problem, ProblemKind};
 
 fn harness() -> Harness {
     let mut harness = Harness::initialised();
-    let mut node = crate::fixture::node("n1", "alpha");
-    node.facts.version = level::first_version(level::INCIDENTS);
-    let report =
-        Command::ReportNode { node: node.id, status: node.status, facts: node.facts.into() };
-    harness.run(report).expect("the command is valid");
-    harness.run(Command::raise_level(level::INCIDENTS)).expect("the command is valid");
+    raise_level(&mut harness, level::NEWEST);
     harness
 }
 
-fn open(subject: &str) -> IncidentChange {
+pub(crate) fn open(subject: &str) -> IncidentChange {
     let problem = Problem {
         kind: ProblemKind::NodeLost,
         subject: subject.to_owned(),
@@ -31,7 +27,7 @@ fn open(subject: &str) -> IncidentChange {
     IncidentChange::Open { problem, since: WallMs(START), causes: vec![IncidentCause::Waiting] }
 }
 
-fn change(harness: &mut Harness, changes: &[IncidentChange]) -> Vec<Incident> {
+pub(crate) fn change(harness: &mut Harness, changes: &[IncidentChange]) -> Vec<Incident> {
     harness
         .run(Command::ChangeIncidents { changes: changes.to_vec() })
         .expect("the command is valid");
@@ -56,11 +52,6 @@ fn changes_out_of_turn_have_no_effect() {
 
     let next = change(&mut harness, &[open("a"), remove]);
     assert!(next.len() == 1 && next[0].id != id());
-}
-
-#[test]
-fn causes_are_not_stored_below_their_level() {
-    assert!(change(&mut harness(), &[open("a")])[0].causes.is_empty());
 }
 
 #[test]

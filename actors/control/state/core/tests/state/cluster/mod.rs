@@ -2,6 +2,6 @@
 
 mod clock;
 mod defects;
-mod incidents;
+pub(crate) mod incidents;
 pub(crate) mod members;
 mod settings;

@@ -15,7 +15,8 @@ const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 const SCHEDULE: &str = "backup.schedule=@hourly backup.to=nas recovery_key=age1";
 
-fn cluster(level: u32) -> Harness {
+fn cluster() -> Harness {
+    let level = level::NEWEST;
     let mut harness = Harness::initialised();
     let facts = Box::new(NodeFacts { version: level::first_version(level), ..Default::default() });
     let report = Command::ReportNode { node: "n1".into(), status: NodeStatus::Ready, facts };
@@ -27,7 +28,7 @@ fn cluster(level: u32) -> Harness {
 }
 
 fn scheduled() -> Harness {
-    let mut harness = cluster(level::NEWEST);
+    let mut harness = cluster();
     harness.run(change(SCHEDULE)).expect("the schedule is accepted");
     harness
 }
@@ -67,18 +68,8 @@ fn report(harness: &mut Harness, due: u64, failure: Option<&str>) {
 }
 
 #[test]
-fn the_new_keys_need_their_level() {
-    let mut harness = cluster(6);
-    for line in ["notify.ops:a", "notify.ops-", "backup.keep=3", SCHEDULE] {
-        assert_eq!(change(line).describe().needs.unwrap().level, 7, "{line}");
-    }
-    harness.run(change("acme_email=ops")).unwrap();
-    assert_eq!(harness.state.acme_settings(), Default::default());
-}
-
-#[test]
 fn a_secret_setting_holds_its_content_and_the_same_value_is_no_change() {
-    let mut harness = cluster(level::NEWEST);
+    let mut harness = cluster();
     harness.run(change("notify.ops:a acme_ca_root:b")).unwrap();
     let event = harness.state.audit().next_back().unwrap();
     assert_eq!(event.payload["settings"], "notify.ops=(webhook) acme_ca_root=(webhook)");
@@ -93,7 +84,7 @@ fn a_secret_setting_holds_its_content_and_the_same_value_is_no_change() {
 
 #[test]
 fn a_refused_change_changes_nothing() {
-    let mut harness = cluster(level::NEWEST);
+    let mut harness = cluster();
     for number in 0..SecretSetting::PER_KIND_MAX {
         harness.run(change(&format!("notify.n{number}:a"))).unwrap();
     }
@@ -178,7 +169,7 @@ proptest! {
 
 #[test]
 fn the_failure_of_a_heartbeat_belongs_to_its_value() {
-    let mut harness = cluster(level::NEWEST);
+    let mut harness = cluster();
     let fail = |content: &str| {
         let (content, failure) = (ContentId::new(content), Some("404".to_owned()));
         Command::ChangeIncidents {
@@ -199,7 +190,7 @@ fn the_failure_of_a_heartbeat_belongs_to_its_value() {
 
 #[test]
 fn a_restore_keeps_the_channels_and_drops_the_heartbeat() {
-    let mut harness = cluster(level::NEWEST);
+    let mut harness = cluster();
     harness.run(change("heartbeat:a notify.ops:a")).unwrap();
     let Command::Restore(mut restore) = crate::traffic::entry::restore() else { unreachable!() };
     restore.content = [ContentId::new("a")].into();

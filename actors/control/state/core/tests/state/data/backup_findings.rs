@@ -2,7 +2,7 @@
 
 use crate::data::backups::{World, back_up};
 use crate::feature_level::raise_level;
-use jaco_fixtures::data::{change, group_key, mount, report, target};
+use jaco_fixtures::data::{change, group_key, mount, target};
 use jaco_model::command::{DataChange, DataReport, DataStep, Maintenance};
 use jaco_model::entity::{BackupTarget, ForgottenBackup};
 use jaco_model::{ErrorCode, Fault, WallMs, level};
@@ -21,7 +21,7 @@ fn only_the_backup_of_a_user_is_requested() {
 }
 
 #[test]
-fn findings_need_their_level_and_reach_the_record_of_their_group() {
+fn findings_reach_the_record_of_their_group() {
     let mut world = World::running(mount("data"), "read");
     let damaged = |target: &str| DataReport::Damaged {
         target: target.to_owned(),
@@ -32,11 +32,7 @@ fn findings_need_their_level_and_reach_the_record_of_their_group() {
     let maintenance = Maintenance { forgotten: forgotten.clone(), ..Maintenance::default() };
     let stored = DataReport::BackedUp { operation: 1, backup: world.backup("shop"), maintenance };
     world.local(back_up("shop"));
-    for finding in [stored.clone(), damaged("offsite")] {
-        let needs = report(&"n1".into(), finding).describe().needs;
-        assert_eq!(needs.unwrap().level, level::BACKUP_FINDINGS);
-    }
-    raise_level(&mut world.0, level::BACKUP_FINDINGS);
+    raise_level(&mut world.0, level::FLOOR);
     let record = |world: &World| world.state().data_groups[&group_key("shop", "db", 0)].clone();
     world.report(stored);
     world.report(damaged("another"));
@@ -48,7 +44,7 @@ fn findings_need_their_level_and_reach_the_record_of_their_group() {
 #[test]
 fn a_target_that_no_operation_uses_gets_another_url() {
     let mut world = World::running(mount("data"), "read");
-    raise_level(&mut world.0, level::TARGET_MOVES);
+    raise_level(&mut world.0, level::FLOOR);
     let moved = BackupTarget { url: "dir://new/backups".to_owned(), ..target("offsite") };
     let store = change(DataChange::StoreTarget(moved));
     world.local(back_up("shop"));
@@ -61,15 +57,13 @@ fn a_target_that_no_operation_uses_gets_another_url() {
 }
 
 #[test]
-fn a_wait_for_the_target_needs_its_level_and_ends_with_the_operation() {
+fn a_wait_for_the_target_ends_with_the_operation() {
     let mut world = World::running(mount("data"), "read");
     let away = Some(Fault::new(ErrorCode::TargetUnavailable, "away"));
     let wait =
         |cause: &Option<Fault>| DataReport::TargetWait { operation: 1, cause: cause.clone() };
     let stored = |world: &World| world.state().data_operations[&1].target_wait.clone();
-    let needs = report(&"n1".into(), wait(&away)).describe().needs;
-    assert_eq!(needs.unwrap().level, level::TARGET_WAITS);
-    raise_level(&mut world.0, level::TARGET_WAITS);
+    raise_level(&mut world.0, level::FLOOR);
     world.local(back_up("shop"));
     for cause in [&away, &None, &away] {
         world.report(wait(cause));

@@ -14,7 +14,7 @@ use jaco_model::command::{
 };
 use jaco_model::entity::{Backup, BackupTarget, CopyKey, DataPhase, InstanceState, Role};
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceSpec};
-use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_queries::live_content;
 use jaco_reports::{backup_overdue_at, next_backup};
 use jaco_state::State;
@@ -55,7 +55,7 @@ pub(crate) struct World(pub(crate) Harness);
 impl World {
     pub(crate) fn new() -> World {
         let mut world = World(Harness::initialised());
-        raise_level(&mut world.0, level::VOLUME_BACKUPS);
+        raise_level(&mut world.0, 6);
         for name in ["offsite", "other"] {
             world.local(change(DataChange::StoreTarget(target(name))));
         }

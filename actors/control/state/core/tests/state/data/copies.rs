@@ -36,7 +36,7 @@ impl World {
         world
     }
 
-    fn restored(spec: DeploymentSpec) -> World {
+    pub(crate) fn restored(spec: DeploymentSpec) -> World {
         let mut world = World::switched(spec);
         for copy in world.state().volume_copies.clone().values() {
             world.report(DataReport::Marked { copy: copy.key.clone(), role: copy.role });
@@ -44,7 +44,7 @@ impl World {
         world
     }
 
-    fn roles(&self) -> Vec<(u32, Role)> {
+    pub(crate) fn roles(&self) -> Vec<(u32, Role)> {
         self.state().volume_copies.values().map(|copy| (copy.key.number, copy.role)).collect()
     }
 
@@ -65,7 +65,7 @@ impl World {
     }
 }
 
-fn shop(mount: Mount) -> DeploymentSpec {
+pub(crate) fn shop(mount: Mount) -> DeploymentSpec {
     backed_up("shop", mount, "offsite")
 }
 
@@ -212,51 +212,12 @@ fn a_missing_volume_with_backups_leads_to_a_restore() {
 }
 
 #[test]
-fn a_copy_that_level_6_has_retired_is_promoted_from_level_7() {
-    let mut world = World::restored(shop(mount("data")));
-    let mut skipping = world.new_restore("shop", "offsite");
-    skipping.options.skips_jobs = true;
-    let needed = |command: Command| command.describe().needs.map(|feature| feature.level);
-    assert_eq!(needed(world.restore("shop", "offsite")), Some(6));
-    assert_eq!(needed(change(DataChange::Restore(skipping))), Some(7));
-    assert_eq!(needed(promote("shop", 0)), Some(7));
-
-    raise_level(&mut world.0, level::PROMOTIONS);
-    world.local(promote("shop", 0));
-    world.report(DataReport::Filled { operation: 2, anonymous: Vec::new() });
-    world.step(DataStep::Switch { operation: 2 });
-    assert_eq!(world.roles(), [(0, Role::Primary), (1, Role::Retired)]);
-}
-
-#[test]
 fn a_promotion_needs_the_rights_of_a_restore() {
     let mut confined = World::running(mount("data"), "deploy:shop");
-    raise_level(&mut confined.0, level::PROMOTIONS);
+    raise_level(&mut confined.0, level::FLOOR);
     assert_eq!(confined.token(promote("shop", 0)), Err(ErrorCode::NotFound));
     assert_eq!(confined.token(promote("blog", 0)), Err(ErrorCode::Forbidden));
     let mut unprivileged = World::running(bind("/srv/shop"), "deploy");
-    raise_level(&mut unprivileged.0, level::PROMOTIONS);
+    raise_level(&mut unprivileged.0, level::FLOOR);
     assert_eq!(unprivileged.token(promote("shop", 0)), Err(ErrorCode::PrivilegedRequired));
-}
-
-#[test]
-fn at_level_6_only_the_leader_keeps_a_copy_with_excluded_files() {
-    let mut world = World::restored(with(shop(mount("data")), "db", |db| {
-        db.backup.as_mut().unwrap().exclude.push("uploads".to_owned());
-    }));
-    world.local(crate::data::backups::back_up("shop"));
-    let backup = world.backup("shop");
-    world.report(DataReport::BackedUp {
-        operation: 2,
-        backup,
-        maintenance: Maintenance::default(),
-    });
-    let retired = world.state().volume_copies[&copy(0)].clone();
-    assert_eq!((retired.unsaved, world.state().copy_expires_at(&retired)), (None, None));
-
-    // A leader of 0.6.0 proposes this, and all nodes must apply it alike.
-    world.0.clock += 8 * 86_400_000;
-    world.step(DataStep::Expire(copy(0)));
-    let expired = &world.state().volume_copies[&copy(0)];
-    assert_eq!((expired.role, expired.is_expired), (Role::Removing, false));
 }

@@ -2,7 +2,7 @@
 
 use crate::data::backups::{World, backed_up, with};
 use crate::feature_level::raise_level;
-use jaco_fixtures::data::{change, group_key, mount, report, target};
+use jaco_fixtures::data::{change, group_key, mount, target};
 use jaco_model::command::{Command, DataChange, DataReport};
 use jaco_model::entity::{BackupTarget, Coverage, FrequentBackups};
 use jaco_model::{ErrorCode, Millis, level};
@@ -37,10 +37,7 @@ fn has_backup(world: &World) -> bool {
 fn a_success_is_recorded_without_an_event_for_as_long_as_the_key_and_the_target_stay() {
     let mut world = World::running(mount("data"), "read");
     let each_minute = Some(Millis::secs(60));
-    for needing in [apply("offsite", each_minute), report(&"n1".into(), success(&world, "x"))] {
-        assert_eq!(needing.describe().needs.unwrap().level, level::FREQUENT_BACKUPS);
-    }
-    raise_level(&mut world.0, level::FREQUENT_BACKUPS);
+    raise_level(&mut world.0, level::FLOOR);
     world.report(success(&world, "offsite"));
     assert!(!has_backup(&world));
 
@@ -64,7 +61,7 @@ fn a_success_is_recorded_without_an_event_for_as_long_as_the_key_and_the_target_
 #[test]
 fn a_target_that_deletes_nothing_refuses_them() {
     let mut world = World::new();
-    raise_level(&mut world.0, level::FREQUENT_BACKUPS);
+    raise_level(&mut world.0, level::FLOOR);
     world.local(change(DataChange::StoreTarget(BackupTarget { prune: false, ..target("vault") })));
     let refusal = world.0.run(apply("vault", Some(Millis::secs(60)))).unwrap_err();
     assert_eq!(

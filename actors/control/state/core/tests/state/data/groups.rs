@@ -82,20 +82,6 @@ fn the_command_that_cancels_names_the_first_replica_only_beside_others() {
 }
 
 #[test]
-fn a_stored_hint_names_the_first_replica_from_its_level_on() {
-    let mut world = World::new();
-    world.local(fixtures::apply(scaled(2, |volume| volume.per_replica = true)));
-    let key = fixtures::data::group_key("shop", "db", 0);
-    let at_level = |feature_level| {
-        let mut state = jaco_state::State::clone(world.state());
-        std::sync::Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = feature_level;
-        state.stored_command_for_group("restore", &key)
-    };
-    assert_eq!(at_level(6), "jaco volume restore shop/db");
-    assert_eq!(at_level(7), "jaco volume restore shop/db --replica 0");
-}
-
-#[test]
 fn replicas_on_one_node_share_a_plain_volume() {
     let mut world = World::new();
     world.local(fixtures::apply(scaled(2, |_| {})));

@@ -1,11 +1,11 @@
 //! Tests of volumes and mounts, their backups, moves and standbys.
 
 mod backup_findings;
-mod backups;
-mod copies;
+pub(crate) mod backups;
+pub(crate) mod copies;
 mod frequent_backups;
 mod groups;
-mod mounts;
+pub(crate) mod mounts;
 mod moves;
 mod ownership;
 mod standbys;

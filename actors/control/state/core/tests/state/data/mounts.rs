@@ -1,6 +1,6 @@
 //! Tests of the times of mounted files, of volumes with a device, and of JACO's own ports.
 
-use crate::feature_level::raise_level;
+use crate::feature_level::{at_level, raise_level};
 use crate::fixture::{self, Harness};
 use jaco_fixtures::project_file;
 use jaco_model::command::{Command, VolumeReport};
@@ -9,14 +9,8 @@ use jaco_model::{Fault, WallMs, level};
 use jaco_queries::freed_ports;
 use std::sync::Arc;
 
-fn at_level(level: u32) -> Harness {
-    let mut harness = Harness::initialised();
-    raise_level(&mut harness, level);
-    harness
-}
-
 /// Applies a revision that mounts `content`, and returns the time of its files.
-fn apply_file(harness: &mut Harness, replicas: u32, content: &str) -> WallMs {
+pub(crate) fn apply_file(harness: &mut Harness, replicas: u32, content: &str) -> WallMs {
     let mut web = fixture::service("web", replicas);
     web.container.files.push(project_file("site", content));
     harness.run(fixture::apply_command("shop", vec![web])).expect("the apply is accepted");
@@ -25,7 +19,7 @@ fn apply_file(harness: &mut Harness, replicas: u32, content: &str) -> WallMs {
 
 #[test]
 fn content_keeps_its_time_and_other_content_gets_a_later_second() {
-    let mut harness = at_level(level::FILE_TIMES);
+    let mut harness = at_level(level::FLOOR);
     let first = apply_file(&mut harness, 1, "v1");
     // More revisions than are retained.
     (2..20).for_each(|replicas| assert_eq!(apply_file(&mut harness, replicas, "v1"), first));
@@ -38,15 +32,6 @@ fn content_keeps_its_time_and_other_content_gets_a_later_second() {
     harness.run(fixture::schedule(steps)).unwrap();
     apply_file(&mut harness, 1, "v3");
     assert_eq!(apply_file(&mut harness, 1, "v1"), back, "a node still has these files");
-}
-
-#[test]
-fn times_are_stored_from_their_level_on_and_do_not_change_then() {
-    let mut harness = at_level(level::FILE_TIMES - 1);
-    let first = apply_file(&mut harness, 1, "v1");
-    assert!(harness.state.revisions.values().all(|record| record.file_times.is_empty()));
-    raise_level(&mut harness, level::FILE_TIMES);
-    assert_eq!(apply_file(&mut harness, 2, "v1"), first);
 }
 
 fn apply_volume(harness: &mut Harness, device: Option<&str>) -> Result<(), Fault> {
@@ -64,7 +49,7 @@ fn apply_volume(harness: &mut Harness, device: Option<&str>) -> Result<(), Fault
 
 #[test]
 fn a_device_can_be_corrected_once_its_services_are_stopped() {
-    let mut harness = at_level(level::DEVICE_CHANGES - 1);
+    let mut harness = at_level(5);
     apply_volume(&mut harness, Some("./store")).unwrap();
     let steps = vec![fixture::add("shop", "web", 0), fixture::place("shop-web-0", 1, "n1", 1)];
     let volumes = vec![VolumeReport {
@@ -80,7 +65,7 @@ fn a_device_can_be_corrected_once_its_services_are_stopped() {
         apply_volume(harness, device).unwrap_err().detail("hint").map(str::to_owned)
     };
     assert_eq!(hint(&mut harness, Some("/srv/store")), None);
-    raise_level(&mut harness, level::DEVICE_CHANGES);
+    raise_level(&mut harness, level::FLOOR);
     assert_eq!(hint(&mut harness, Some("/srv/store")).unwrap(), "run `jaco stop shop` first");
 
     harness.run(Command::Stop { deployment: "shop".into(), services: [].into() }).unwrap();
@@ -90,7 +75,7 @@ fn a_device_can_be_corrected_once_its_services_are_stopped() {
 
 #[test]
 fn a_default_port_is_free_once_every_node_listens_elsewhere() {
-    let mut harness = at_level(level::MOVED_PORTS);
+    let mut harness = at_level(level::FLOOR);
     let mut freed = |api: [&str; 2], peers: &str| {
         for (id, api) in ["n1", "n2"].into_iter().zip(api) {
             let mut node = fixture::node(id, id);

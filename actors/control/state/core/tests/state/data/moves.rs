@@ -14,7 +14,7 @@ use jaco_state::State;
 /// Runs `shop` and `blog` on `n1`, beside the empty node `n2`.
 fn two_nodes(mount: Mount, scope: &str) -> World {
     let mut world = World::running(mount, scope);
-    raise_level(&mut world.0, level::MOVES);
+    raise_level(&mut world.0, level::FLOOR);
     world.0.add_node("n2", 2);
     world
 }

@@ -1,4 +1,4 @@
-//! Tests of standbys: the level, rights, senders and storage. The scheduler's tests show their lives.
+//! Tests of standbys: rights, senders and storage. The scheduler's tests show their lives.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -7,7 +7,7 @@ use crate::feature_level::raise_level;
 use crate::fixture::START;
 use jaco_fixtures::data::{self as data, group_key, mount};
 use jaco_fixtures::{self as fixtures, bind};
-use jaco_model::command::{Command, DataChange, DataReport, DataStep, StandbyReport, StandbyStep};
+use jaco_model::command::{Command, DataReport, DataStep, StandbyReport, StandbyStep};
 use jaco_model::entity::{StandbyPhase, StandbyPlace};
 use jaco_model::spec::{Failover, Mount, StandbySpec};
 use jaco_model::{ErrorCode, WallMs, level};
@@ -22,7 +22,7 @@ fn apply_standby(mount: Mount) -> Command {
 /// Returns a cluster in which `n2` has yet to list the standby of `shop/db`.
 fn placed() -> World {
     let mut world = World::running(mount("data"), "read");
-    raise_level(&mut world.0, level::STANDBYS);
+    raise_level(&mut world.0, level::FLOOR);
     world.0.add_node("n2", 2);
     world.local(apply_standby(mount("data")));
     let step = StandbyStep::Place { node: "n2".into() };
@@ -40,14 +40,9 @@ fn report(world: &mut World, node: &str, step: StandbyReport) {
 }
 
 #[test]
-fn a_standby_needs_its_level_and_for_a_host_directory_the_privileged_right() {
+fn the_standby_of_a_host_directory_needs_the_privileged_right() {
     let mut world = World::running(bind("/srv/shop"), "deploy:shop");
-    let group = group_key("shop", "db", 0);
-    let promote = data::change(DataChange::PromoteStandby { group, skips_jobs: false });
-    for command in [promote, apply_standby(bind("/srv/shop"))] {
-        assert_eq!(command.describe().needs.unwrap().level, level::STANDBYS);
-    }
-    raise_level(&mut world.0, level::STANDBYS);
+    raise_level(&mut world.0, level::FLOOR);
     assert_eq!(world.token(apply_standby(bind("/srv/shop"))), Err(ErrorCode::PrivilegedRequired));
     world.local(apply_standby(bind("/srv/shop")));
     assert_eq!(world.token(apply_standby(bind("/srv/shop"))), Ok(()));

@@ -13,7 +13,7 @@ use std::sync::Arc;
 const DOMAIN: &str = "jaco.example.com";
 
 fn cluster() -> Harness {
-    let level = level::DASHBOARD;
+    let level = level::FLOOR;
     let mut harness = Harness::initialised();
     let facts = Box::new(NodeFacts { version: level::first_version(level), ..Default::default() });
     let report = Command::ReportNode { node: "n1".into(), status: NodeStatus::Ready, facts };
@@ -70,7 +70,7 @@ fn the_domain_has_one_owner() {
 }
 
 #[test]
-fn the_domain_needs_a_hostname_and_its_feature_level() {
+fn the_domain_needs_a_hostname() {
     let mut harness = cluster();
     let long = format!("{}.com", "a".repeat(64));
     let urls = ["https://a.test", "a.test:443", "a.test/", "*.a.test", "192.0.2.1"];
@@ -78,7 +78,6 @@ fn the_domain_needs_a_hostname_and_its_feature_level() {
         let fault = harness.run(set("domain", name)).unwrap_err();
         assert_eq!(fault.detail("reason"), Some("format"), "{name}");
     }
-    assert_eq!(set("domain", DOMAIN).describe().needs.unwrap().level, level::DASHBOARD);
 }
 
 #[test]

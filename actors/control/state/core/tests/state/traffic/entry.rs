@@ -9,7 +9,7 @@ use jaco_model::entity::{
     AddressReport, AddressStatus, Drain, EntryHost, EntryReport, Keyring, Lineage, LinkAddress,
     LogOutline, MeshFacts, MeshKind, Node, NodeFacts, NodeStatus, Recovery, RecoveryKind,
 };
-use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_queries::{
     check_entry_hosts, entry_candidates, entry_obstacle, entry_wait, obstacle_to_entry_move,
     own_entry_addresses, plan_entry, wanted_entry_records,
@@ -61,7 +61,7 @@ fn cluster(size: u64) -> Harness {
     harness
         .run(jaco_fixtures::init("c0ffee", fixture::node("n1", "n1"), None))
         .expect("no cluster");
-    raise_level(&mut harness, level::ENTRY);
+    raise_level(&mut harness, 7);
     for number in 2..=size {
         harness.add_node(&format!("n{number}"), number);
     }
@@ -287,21 +287,6 @@ fn a_state_without_an_entry_has_no_trace_of_one() {
     assert!(names(&harness.state).ends_with(&["entry".to_owned(), "entry_nodes".to_owned()]));
     play(&mut harness, &["set address-", "report n1"]);
     assert_eq!(names(&harness.state), Vec::from_iter(before.into_iter().map(|one| one.name)));
-}
-
-#[test]
-fn the_entry_needs_level_7_and_lower_levels_store_its_keys_as_any_other() {
-    let set = settings(&Line::new("entry set address=nonsense"));
-    let report = Command::ReportEntry { node: "n1".into(), report: Box::default() };
-    let expire = change(EntryChange::Expire { addresses: [].into() });
-    for command in [&set, &report, &expire] {
-        let refusal = command.describe().needs.unwrap().check(6).unwrap_err();
-        assert_eq!(refusal.code, ErrorCode::VersionSkew);
-    }
-    let mut harness = Harness::initialised();
-    raise_level(&mut harness, 6);
-    harness.run(set).unwrap();
-    assert_eq!(harness.state.entry(), None);
 }
 
 #[test]

@@ -5,6 +5,6 @@ mod addresses;
 mod dashboard;
 pub(crate) mod entry;
 mod entry_properties;
-mod pool_growth;
+pub(crate) mod pool_growth;
 pub(crate) mod slot_addresses;
 mod stricter_access;

@@ -9,7 +9,7 @@ use jaco_model::{ErrorCode, ReplicaId, level};
 const POOL: &str = "10.80.16.0/20";
 
 /// Returns a cluster in which deployment `d` waits for a block.
-fn exhausted(level: u32) -> Harness {
+pub(crate) fn exhausted(level: u32) -> Harness {
     let mut harness = Harness::default();
     let facts = Box::new(NodeFacts {
         version: level::first_version(level),
@@ -32,14 +32,14 @@ fn grow(pool: &str) -> Command {
     Command::ChangeSettings { set, remove: [].into() }
 }
 
-fn hint(harness: &Harness) -> &str {
+pub(crate) fn hint(harness: &Harness) -> &str {
     let waiting = harness.state.replicas[&ReplicaId::from("d-web-0")].waiting.as_ref();
     waiting.and_then(|fault| fault.detail("hint")).expect("the replica waits")
 }
 
 #[test]
 fn growth_in_either_direction_makes_room_and_keeps_all_addresses() {
-    let mut harness = exhausted(level::POOL_GROWTH);
+    let mut harness = exhausted(level::FLOOR);
     assert!(hint(&harness).contains("jaco cluster set ipam_pool=10.80.0.0/19"));
     let before = harness.state.clone();
     for pool in ["10.80.0.0/19", "10.80.0.0/16"] {
@@ -60,7 +60,7 @@ fn growth_in_either_direction_makes_room_and_keeps_all_addresses() {
 
 #[test]
 fn an_unusable_or_equal_pool_changes_nothing() {
-    let mut harness = exhausted(level::POOL_GROWTH);
+    let mut harness = exhausted(level::FLOOR);
     let before = harness.state.ipam();
     for (pool, code, text) in [
         ("larger", ErrorCode::ValidationFailed, "not an IPv4 prefix"),
@@ -75,10 +75,4 @@ fn an_unusable_or_equal_pool_changes_nothing() {
     }
     harness.run(grow(POOL)).unwrap();
     assert_eq!(harness.state.ipam(), before);
-}
-
-#[test]
-fn the_pool_is_fixed_below_its_feature_level() {
-    assert!(hint(&exhausted(1)).starts_with("remove deployments"));
-    assert_eq!(grow("10.80.0.0/19").describe().needs.unwrap().level, level::POOL_GROWTH);
 }

@@ -21,14 +21,14 @@ fn upgraded_with(web: &str) -> Harness {
     );
     run(&mut harness, "step place shop-web-0 1 n1 1; step place shop-web-1 1 n1 1");
     assert!(harness.state.slot_addresses.is_empty());
-    let version = level::first_version(level::SLOT_ADDRESSES);
+    let version = level::first_version(5);
     let facts = Box::new(NodeFacts { version, ..node("n1", "alpha").facts });
     harness.apply(Command::ReportNode {
         node: NodeId::from("n1"),
         status: NodeStatus::Ready,
         facts,
     });
-    harness.apply(Command::raise_level(level::SLOT_ADDRESSES));
+    harness.apply(Command::raise_level(5));
     harness
 }
 

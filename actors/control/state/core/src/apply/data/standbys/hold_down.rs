@@ -8,7 +8,7 @@
 use crate::State;
 use crate::rules::data::data_group::DataGroup;
 use jaco_model::entity::{FlapDamping, Node, Standby};
-use jaco_model::{Millis, NodeId, WallMs, level};
+use jaco_model::{Millis, NodeId, WallMs};
 use std::collections::BTreeSet;
 
 /// The pause after a hold whose promotion has failed, because a hold prolongs the outage.
@@ -43,9 +43,6 @@ pub(in crate::apply::data) fn after_liveness_change(
     standby: &Standby,
     node: &Node,
 ) -> Option<WallMs> {
-    if before.feature_level() < level::PREVENTIVE_SWITCHOVERS {
-        return None;
-    }
     let last_change = before.nodes.get(&node.id)?.liveness_since?;
     let Some(now) = node.down_since() else {
         let may_repeat = standby.held_down_at == Some(last_change) && standby.auto_fault.is_none();

@@ -10,7 +10,7 @@ use crate::rules::data::data_group::DataGroup;
 use crate::{AutoObstacle, State};
 use jaco_model::command::NewMove;
 use jaco_model::entity::{DataOperation, MoveOptions, NodeStatus, Standby};
-use jaco_model::{Fault, Millis, WallMs, level};
+use jaco_model::{Fault, Millis, WallMs};
 
 /// The shortest time between two switchovers of a group, because each may stop its services.
 const INTERVAL: Millis = Millis::secs(3_600);
@@ -23,7 +23,7 @@ impl State {
         let source = self.nodes.get(&place.source)?;
         let is_flapping = source.steadiness.damped_until(now).is_some();
         let is_early = standby.evaded_at.is_some_and(|last| now < last.after(INTERVAL));
-        if !is_flapping || is_early || self.feature_level() < level::PREVENTIVE_SWITCHOVERS {
+        if !is_flapping || is_early {
             return None;
         }
         let holder = self.nodes.get(&place.node)?;

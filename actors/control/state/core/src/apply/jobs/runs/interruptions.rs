@@ -1,12 +1,12 @@
 //! Runs that another change ends: a stop, the retirement of their replica, or a rescue.
 
 use super::stop;
-use crate::apply::Tx;
+use crate::apply::{Tx, replay};
 use crate::host_of;
 use crate::rules::deploy::retirement::why_retired;
 use jaco_model::entity::Instance;
 use jaco_model::work::{Disruption, WorkKind};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
 use std::collections::BTreeSet;
 
 /// Cancels the runs that a stop of the `named` services ends, or without names that of all. Once all
@@ -16,7 +16,7 @@ pub(in crate::apply) fn cancel_stopped(
     name: &DeploymentName,
     named: &BTreeSet<ServiceName>,
 ) {
-    if tx.state.feature_level() < level::STOPPED_RUNS {
+    if tx.state.predates(replay::STOPPED_RUNS) {
         return;
     }
     let before = tx.state.clone();
@@ -31,8 +31,7 @@ pub(in crate::apply) fn cancel_stopped(
             is_all_stopped
         };
         if is_meant && before.lost_instance(run).is_none() {
-            let cause = Fault::canceled_by_stop(tx.state.feature_level());
-            stop(tx, run, cause);
+            stop(tx, run, Fault::canceled_by_stop());
         }
     }
 }
@@ -40,7 +39,7 @@ pub(in crate::apply) fn cancel_stopped(
 /// Stops the commands in a replica that is being retired, so that they get a signal of their
 /// own and keep the reason. A command on a lost node stays unknown.
 pub(in crate::apply) fn stop_commands_in(tx: &mut Tx<'_>, replica: &Instance) {
-    if tx.state.feature_level() < level::CAUSES_OF_ENDS {
+    if tx.state.predates(replay::CAUSES_OF_ENDS) {
         return;
     }
     let before = tx.state.clone();
@@ -56,7 +55,7 @@ pub(in crate::apply) fn stop_commands_in(tx: &mut Tx<'_>, replica: &Instance) {
 /// Cancels the runs that have not started according to the log of `survivor`, but are placed on
 /// another node. That node may have run them to their end in the entries that the rescue loses.
 pub(in crate::apply) fn cancel_unconfirmed(tx: &mut Tx<'_>, survivor: &NodeId) {
-    if tx.state.feature_level() < level::RESCUED_RUNS {
+    if tx.state.predates(replay::RESCUED_RUNS) {
         return;
     }
     let before = tx.state.clone();

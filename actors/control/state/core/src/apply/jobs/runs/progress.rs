@@ -1,20 +1,17 @@
 //! Keeps runs in step with the reports of their instances, and of their commands in replicas.
 
 use super::{end, end_lost, history, new_run, store};
-use crate::apply::Tx;
 use crate::apply::deploy::schedule::not_found;
+use crate::apply::{Tx, replay};
 use crate::host_of;
 use crate::rules::deploy::retirement::why_retired;
 use jaco_model::command::{ExecReport, Reply};
 use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Run, RunState, Trigger};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RunId, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RunId};
 
 /// Updates the run of an instance that is about to be stored. An instance that exists only for its
 /// run is retired when that ends.
 pub(in crate::apply) fn record_progress(tx: &mut Tx<'_>, instance: &mut Instance) {
-    if tx.state.feature_level() < level::JOBS {
-        return;
-    }
     let active = tx.state.run_of(instance).filter(|run| !run.state.has_ended());
     let active = active.map(|run| Run::clone(run));
     let Some(mut run) = active.or_else(|| record_job(tx, instance)) else { return };
@@ -50,13 +47,6 @@ fn record_start(tx: &Tx<'_>, run: &mut Run, instance: &Instance) {
         let at = status.started_at.unwrap_or(tx.now).max(run.created_at).min(tx.now);
         (run.state, run.started_at) = (RunState::Running, run.started_at.or(Some(at)));
         run.attempts = status.restarts.saturating_add(1);
-    }
-}
-
-/// Records the jobs that have not ended when the feature level is raised.
-pub(in crate::apply) fn record_open_jobs(tx: &mut Tx<'_>) {
-    for instance in tx.state.instances.clone().values() {
-        record_progress(tx, &mut Instance::clone(instance));
     }
 }
 
@@ -138,8 +128,7 @@ pub(in crate::apply) fn report_exec(
         ExecReport::Ended { .. } if run.state.has_ended() => {}
         ExecReport::Ended { exit_code, fault } => {
             // A program may answer SIGTERM with exit code 0.
-            let was_cut_short =
-                fault.is_some() && tx.state.feature_level() >= level::CAUSES_OF_ENDS;
+            let was_cut_short = fault.is_some() && !tx.state.predates(replay::CAUSES_OF_ENDS);
             let result = match exit_code {
                 Some(0) if was_cut_short => RunState::Failed,
                 Some(0) => RunState::Succeeded,
@@ -170,9 +159,7 @@ fn stop_reason(tx: &Tx<'_>, run: &Run, instance: &Instance) -> String {
     if run.in_replica {
         return "its replica was replaced or stopped".to_owned();
     }
-    let has_known_cause = tx.state.feature_level() >= level::CAUSES_OF_ENDS
-        && instance.desired == Desired::Stop
-        && instance.run.is_none();
+    let has_known_cause = instance.desired == Desired::Stop && instance.run.is_none();
     match instance.status.exit_code {
         Some(code) if instance.status.restarts > 0 => {
             format!("it was stopped after {} attempts, the last with code {code}", run.attempts)

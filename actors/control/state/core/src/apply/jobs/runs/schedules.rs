@@ -3,12 +3,12 @@
 //! Only the leader computes times. Nothing here reads an expression or a time zone.
 
 use super::{START_WITHIN, check_room, end, history, new_run, stop, store};
-use crate::apply::Tx;
 use crate::apply::deploy::schedule::{not_found, stale};
+use crate::apply::{Tx, replay};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{RevisionRecord, Run, RunState, ScheduleKey, ScheduleRecord, Trigger};
 use jaco_model::spec::{Concurrency, RunOptions, Schedule};
-use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -66,8 +66,7 @@ pub(in crate::apply) fn sync_schedules(tx: &mut Tx<'_>, name: &DeploymentName) {
         if was_started.is_some_and(|schedule| !schedule.stopped)
             && deployment.stopped.contains(&run.service)
         {
-            let cause = Fault::canceled_by_stop(tx.state.feature_level());
-            stop(tx, run, cause);
+            stop(tx, run, Fault::canceled_by_stop());
         }
     }
     history::prune_former(tx, name);
@@ -89,7 +88,7 @@ pub(super) fn miss_suspended(tx: &mut Tx<'_>, name: &DeploymentName) {
 /// Gives the current revision to the scheduled runs that still wait. After a rollback, they would
 /// otherwise start the code that has just been taken back.
 fn on_revision(tx: &mut Tx<'_>, current: &RevisionRecord) {
-    if tx.state.feature_level() < level::UPDATED_WAITING_RUNS {
+    if tx.state.predates(replay::UPDATED_WAITING_RUNS) {
         return;
     }
     let before = tx.state.clone();

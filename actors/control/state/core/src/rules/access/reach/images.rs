@@ -19,7 +19,7 @@ impl State {
         if rights.deploys_all() {
             return Ok(());
         }
-        refuse_any(self, deployment, self.foreign_images(deployment, pins))
+        refuse_any(deployment, self.foreign_images(deployment, pins))
     }
 
     pub(super) fn foreign_images(
@@ -48,7 +48,7 @@ impl State {
             return Ok(());
         }
         let withheld = self.withheld_credential(deployment, &pin.reference);
-        refuse_any(self, deployment, withheld.into_iter().collect())
+        refuse_any(deployment, withheld.into_iter().collect())
     }
 
     /// Fails if a caller with `rights` is confined, and storing `image` would move a name or replace

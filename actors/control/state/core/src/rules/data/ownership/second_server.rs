@@ -6,6 +6,7 @@
 //! other.
 
 use super::DataUser;
+use crate::apply::replay;
 use crate::{State, host_of};
 use jaco_model::database::Database;
 use jaco_model::entity::{Instance, Slot};
@@ -114,7 +115,7 @@ fn starts_database(container: &ContainerSpec, feature_level: u32) -> bool {
             }
             let repository = name::repository(&container.image);
             is_among(&EARLIER_IMAGES, repository)
-                || (feature_level >= level::POSTGRES_IMAGES && postgres::is_image(repository))
+                || (feature_level >= replay::POSTGRES_IMAGES && postgres::is_image(repository))
         }
         Some(program) => is_among(&SERVERS, program),
         None => false,
@@ -143,7 +144,7 @@ mod tests {
     #[test]
     fn further_images_count_from_their_level() {
         for (image, since) in
-            [("pgvector/pgvector:pg17", level::POSTGRES_IMAGES), ("percona", level::KNOWN_SERVERS)]
+            [("pgvector/pgvector:pg17", replay::POSTGRES_IMAGES), ("percona", level::KNOWN_SERVERS)]
         {
             let command = Some(vec!["--option".to_owned()]);
             let container = ContainerSpec { image: image.into(), command, ..Default::default() };

@@ -1,0 +1,96 @@
+//! Reduces today's entities and replies to what an earlier feature level stores.
+//!
+//! Each row names the first level that has the field. The field is unset in every state below
+//! that level, so the rules that read it need no gate.
+
+use super::sentences;
+use crate::{LogErasure, RequestRecord};
+use jaco_model::command::Reply;
+use jaco_model::entity::{
+    ClusterEvent, Deployment, EventType, Incident, InstanceStatus, Node, Object, RevisionRecord,
+    SlotAddress, Standby, VolumeCopy,
+};
+use jaco_model::level::FLOOR;
+use std::any::Any;
+
+/// Returns an entity as `level` stores it, or `None` if that level has no such entity.
+pub(crate) fn as_stored<E: Any>(mut entity: E, level: u32) -> Option<E> {
+    if level >= FLOOR {
+        return Some(entity);
+    }
+    if level < first_level_of(&entity) {
+        return None;
+    }
+    reduce(&mut entity, level);
+    Some(entity)
+}
+
+/// Returns the first level that stores an entity. Most types come only with a command of their level.
+fn first_level_of(entity: &dyn Any) -> u32 {
+    if let Some(event) = entity.downcast_ref::<ClusterEvent>() {
+        match (event.kind, event.to.as_str()) {
+            (EventType::Alert, _) => 9,
+            (EventType::Node, "upgraded" | "downgraded" | "level_raised" | "entry_moved") => 8,
+            _ => 6,
+        }
+    } else if entity.is::<LogErasure>() {
+        8
+    } else if entity.is::<SlotAddress>() {
+        5
+    } else {
+        0
+    }
+}
+
+fn reduce(entity: &mut dyn Any, level: u32) {
+    if let Some(node) = entity.downcast_mut::<Node>() {
+        unset_below(6, level, &mut node.engine_since);
+        unset_below(8, level, &mut node.drains_data);
+    } else if let Some(deployment) = entity.downcast_mut::<Deployment>() {
+        unset_below(8, level, &mut deployment.retired);
+        unset_below(8, level, &mut deployment.former_homes);
+        unset_below(8, level, &mut deployment.rolled_back_images);
+        unset_below(9, level, &mut deployment.first_applied_at);
+    } else if let Some(revision) = entity.downcast_mut::<RevisionRecord>() {
+        unset_below(5, level, &mut revision.failure);
+        unset_below(6, level, &mut revision.os_user);
+        unset_below(6, level, &mut revision.file_times);
+        revision.summary = sentences::summary(&revision.summary, level);
+    } else if let Some(request) = entity.downcast_mut::<RequestRecord>() {
+        unset_below(6, level, &mut request.receipt);
+    } else if let Some(object) = entity.downcast_mut::<Object>() {
+        unset_below(6, level, &mut object.earlier);
+    } else if let Some(copy) = entity.downcast_mut::<VolumeCopy>() {
+        unset_below(7, level, &mut copy.unsaved);
+        unset_below(7, level, &mut copy.is_expired);
+    } else if let Some(standby) = entity.downcast_mut::<Standby>() {
+        unset_below(8, level, &mut standby.held_down_at);
+    } else if let Some(incident) = entity.downcast_mut::<Incident>() {
+        unset_below(8, level, &mut incident.causes);
+    } else if let Some(event) = entity.downcast_mut::<ClusterEvent>() {
+        unset_below(8, level, &mut event.run);
+    }
+}
+
+/// Reduces the status that a node has reported. Events and the history of the slot are derived from
+/// it, so this cannot wait until the instance is stored.
+pub(crate) fn reduce_status(status: &mut InstanceStatus, level: u32) {
+    unset_below(7, level, &mut status.memory_killed_at);
+    unset_below(8, level, &mut status.route_ports);
+    unset_below(9, level, &mut status.has_anonymous_volumes);
+    unset_below(9, level, &mut status.mounts);
+}
+
+fn unset_below<T: Default>(first_level: u32, level: u32, field: &mut T) {
+    if level < first_level {
+        *field = T::default();
+    }
+}
+
+/// Returns a reply as `level` stores it for retries.
+pub(crate) fn as_replied(reply: Reply, level: u32) -> Reply {
+    match reply {
+        Reply::Stored { .. } if level < 6 => Reply::Done,
+        other => other,
+    }
+}
