@@ -87,6 +87,14 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
+    /// The kinds with which a service is not well. Jobs and backups have their own.
+    pub const OF_SERVICES: [ProblemKind; 4] = [
+        ProblemKind::ServiceDown,
+        ProblemKind::RouteFailing,
+        ProblemKind::OomKilled,
+        ProblemKind::ServiceDegraded,
+    ];
+
     /// Returns the serialised name.
     pub const fn as_str(self) -> &'static str {
         match self {

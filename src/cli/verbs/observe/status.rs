@@ -16,6 +16,7 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::{GetStatus, StatusQuery};
 use jaco_model::exit::Exit;
+use jaco_model::view::ProblemKind;
 use std::collections::BTreeMap;
 
 /// show what runs, and what is wrong
@@ -171,7 +172,7 @@ fn routes(globals: &Globals, view: &StatusView) -> String {
 fn ready_cell(route: &RouteRow, problems: &[ProblemRow]) -> String {
     let RouteRow { deployment, service, ready_replicas: ready, total_replicas: total, .. } = route;
     let subject = format!("{deployment}/{service}");
-    let kinds = [ProblemCode::ServiceDown, ProblemCode::RouteFailing, ProblemCode::ServiceDegraded];
+    let kinds = ProblemKind::OF_SERVICES.map(ProblemCode::from);
     match problems.iter().find(|row| row.subject == subject && kinds.contains(&row.kind)) {
         Some(problem) if ready == total => format!("{ready}/{total} ({})", problem.kind),
         _ => format!("{ready}/{total}"),

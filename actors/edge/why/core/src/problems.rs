@@ -43,14 +43,6 @@ use std::sync::Arc;
 /// The longest sentence, in bytes.
 const SUMMARY_MAX: usize = 600;
 
-/// The kinds of problems with which a service is not well. Jobs and backups have their own.
-const SERVICE_KINDS: [ProblemKind; 4] = [
-    ProblemKind::ServiceDown,
-    ProblemKind::RouteFailing,
-    ProblemKind::OomKilled,
-    ProblemKind::ServiceDegraded,
-];
-
 /// Returns [`problems`], and one for each further alert that fires.
 pub fn shown_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     let mut found = problems(state, now);
@@ -136,7 +128,7 @@ pub(crate) fn search_services(
     let mut found = Vec::from_iter(search.found.into_values());
     let is_own = |problem: &&Problem| problem.deployment.as_deref() == Some(name.as_str());
     firing::add(state, &mut found, firing::announced(state).filter(is_own));
-    found.retain(|problem| SERVICE_KINDS.contains(&problem.kind));
+    found.retain(|problem| ProblemKind::OF_SERVICES.contains(&problem.kind));
     ServiceFindings { problems: found, behind_closed_routes: search.behind_closed_routes }
 }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// Returns a cluster in which the proxies of n1 and n3 fail.
 fn failing(cause: RouteCause, auth: Option<(&str, &str)>) -> World {
     let mut world = World::new();
-    Arc::make_mut(world.state.cluster.as_mut().unwrap()).feature_level = level::FAILING_ROUTES;
+    Arc::make_mut(world.state.cluster.as_mut().unwrap()).feature_level = level::FLOOR;
     world.run("route shop.test shop/web off");
     let route = FailingRoute {
         deployment: "shop".into(),

@@ -51,7 +51,7 @@ impl World {
 
     fn deploy_work(&mut self) {
         self.state.cluster.as_mut().map(std::sync::Arc::make_mut).unwrap().feature_level =
-            level::JOBS;
+            level::FLOOR;
         let [mut app, mut backup, mut migrate, tool] =
             ["app", "backup", "migrate", "tool"].map(|name| service(name, &["_default"]));
         app.schedules.push(nightly("tidy", Some(vec!["tidy".to_owned()])));

@@ -86,7 +86,7 @@ fn a_service_leaves_the_group_once_it_runs_without_volumes() {
 
 /// Returns a site whose `db` has dropped out of the group, by the rules of the earlier level.
 fn with_forgotten_volumes() -> Site {
-    let mut site = Site::at_level(level::REPORTED_VOLUMES - 1, with_image("volume"));
+    let mut site = Site::at_level(level::FLOOR - 1, with_image("volume"));
     site.rename_image();
     assert!(!site.has_member("db"));
     site
@@ -94,7 +94,7 @@ fn with_forgotten_volumes() -> Site {
 
 /// The node of `db` then finds that the stored status lacks the volumes, and reports them.
 fn raise_level(site: &mut Site) {
-    site.world.send(Command::raise_level(level::REPORTED_VOLUMES)).unwrap();
+    site.world.send(Command::raise_level(level::FLOOR)).unwrap();
     let db = site.instances("db").remove(0);
     site.world.report(&db, InstanceState::Running, None, 0);
 }

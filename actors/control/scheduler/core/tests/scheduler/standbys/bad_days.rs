@@ -5,7 +5,7 @@ use crate::world::{World, data, shop};
 use jaco_fixtures::data::{self as fixtures, group_key};
 use jaco_model::command::{Command, DataReport, StandbyReport};
 use jaco_model::entity::DataPhase;
-use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_scheduler::survey;
 use jaco_state::DataGroup;
 use std::time::Duration;
@@ -83,8 +83,8 @@ fn a_standby_stays_on_the_drained_node_until_another_fits() {
 }
 
 #[test]
-fn an_older_level_does_not_record_the_kind_of_a_drain() {
-    let world = World::at_level(3, None, level::STANDBYS);
+fn level_7_does_not_record_the_kind_of_a_drain() {
+    let world = World::at_level(3, None, 7);
     let mut cluster = Cluster { world, spec: super::revision(MANUAL) };
     assert_eq!(cluster.moves("drain b"), "");
     assert!(cluster.world.state.nodes.values().all(|node| !node.drains_data));
