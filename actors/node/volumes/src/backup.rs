@@ -288,9 +288,6 @@ fn contents(
 }
 
 fn members(state: &State, group: &DataGroup) -> Members {
-    if !group.key.is_project() {
-        return Members::new();
-    }
     let revision = state.current(&group.key.deployment);
     let describe = |service: &ServiceName| {
         let pin = revision.and_then(|revision| revision.images.get(service));
@@ -300,7 +297,7 @@ fn members(state: &State, group: &DataGroup) -> Members {
         let dump = group.member_backups.get(service).and_then(dump_name);
         Member { image: pin.reference, image_digest: pin.digest, dump, linked }
     };
-    group.services.iter().map(|service| (service.clone(), describe(service))).collect()
+    group.members().iter().map(|service| (service.clone(), describe(service))).collect()
 }
 
 fn dump_name(spec: &BackupSpec) -> Option<String> {

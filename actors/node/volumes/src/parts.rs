@@ -5,7 +5,7 @@ use crate::copies::{HostDirectory, type_of};
 use crate::purpose::Purpose;
 use jaco_agents::engine_fault;
 use jaco_model::data::{DataSource, PathType};
-use jaco_model::entity::{GroupKey, Instance, Part, PartKind, Slot};
+use jaco_model::entity::{GroupKey, Instance, Part, PartKind};
 use jaco_model::spec::{MountKind, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{Fault, NodeId, name};
@@ -192,7 +192,7 @@ fn is_expected(state: &State, group: &DataGroup, part: &Part) -> bool {
         last_parts(state, group).iter().any(|last| last.directory() == part.directory());
     let mut instances = state.group_instances(group);
     if part.kind == PartKind::Anonymous && group.key.is_project() {
-        instances.retain(|instance| instance.slot == part.slot_in(&group.key));
+        instances.retain(|instance| instance.slot == group.key.slot_of(part.replica));
     }
     was_saved || instances.into_iter().any(|instance| uses(state, instance, part))
 }
@@ -239,8 +239,7 @@ async fn undeclared(
     let of_image = image_targets(engine, state, group, me, service).await?;
     let mut parts = Vec::new();
     for replica in state.anonymous_replicas(key, &service.name) {
-        let slot = if key.is_project() { Slot::Index(replica) } else { key.slot.clone() };
-        let owner = name::replica_in(&key.deployment, &service.name, &slot);
+        let owner = name::replica_in(&key.deployment, &service.name, &key.slot_of(replica));
         let mut targets = of_image.clone();
         for copy in state.restored_anonymous(&owner, me) {
             targets.insert(copy.part.target.clone());

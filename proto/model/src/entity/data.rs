@@ -40,6 +40,30 @@ impl GroupKey {
     pub fn covers(&self, slot: &Slot) -> bool {
         self.is_project() || self.slot == *slot
     }
+
+    /// Returns the [`Part::replica`] of the anonymous volumes of a slot.
+    pub fn replica_of(&self, slot: &Slot) -> u32 {
+        match slot {
+            Slot::Index(index) if self.is_project() => *index,
+            // Each replica with data of its own is the first of its group.
+            Slot::Index(_) | Slot::Node(_) => 0,
+        }
+    }
+
+    /// Reverses [`GroupKey::replica_of`] for a slot that the group covers.
+    pub fn slot_of(&self, replica: u32) -> Slot {
+        if self.is_project() { Slot::Index(replica) } else { self.slot.clone() }
+    }
+
+    pub fn with_service(&self, service: &ServiceName) -> GroupKey {
+        GroupKey { service: service.clone(), ..self.clone() }
+    }
+
+    /// Returns the name for the data of one service. Only in a project's group is that a name of
+    /// its own.
+    pub fn for_member(&self, member: &ServiceName) -> GroupKey {
+        self.with_service(self.owner().service().unwrap_or(member))
+    }
 }
 
 /// The part of a manifest that names a data group, and has its `backup` and `standby`.
@@ -51,11 +75,18 @@ pub enum GroupOwner<'a> {
     Service(&'a ServiceName),
 }
 
-impl GroupOwner<'_> {
-    pub fn named(name: &ServiceName) -> GroupOwner<'_> {
+impl<'a> GroupOwner<'a> {
+    pub fn named(name: &'a ServiceName) -> GroupOwner<'a> {
         match name.as_str() {
             GroupKey::PROJECT => GroupOwner::Project,
             _ => GroupOwner::Service(name),
+        }
+    }
+
+    pub fn service(self) -> Option<&'a ServiceName> {
+        match self {
+            GroupOwner::Project => None,
+            GroupOwner::Service(name) => Some(name),
         }
     }
 }
@@ -116,11 +147,6 @@ impl Part {
                 }
             }
         }
-    }
-
-    /// Returns the slot that mounts it as a part of this group.
-    pub fn slot_in(&self, group: &GroupKey) -> Slot {
-        if group.is_project() { Slot::Index(self.replica) } else { group.slot.clone() }
     }
 }
 
@@ -362,7 +388,7 @@ pub fn without_copy_number(location: &str) -> &str {
 impl VolumeCopy {
     /// Returns the slot whose data it holds.
     pub fn slot(&self) -> Slot {
-        self.part.slot_in(&self.group)
+        self.group.slot_of(self.part.replica)
     }
 
     /// Returns its name in the engine, or its path. Docker cannot rename a volume, whereas a

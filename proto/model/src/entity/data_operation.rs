@@ -39,8 +39,7 @@ impl DataOperation {
 
     /// Returns the name under which a command repeats it: that of its member, or else of its group.
     pub fn subject(&self) -> GroupKey {
-        let service = self.restored_member().unwrap_or(&self.group.service).clone();
-        GroupKey { service, ..self.group.clone() }
+        self.group.with_service(self.restored_member().unwrap_or(&self.group.service))
     }
 
     /// Returns true if the services would find incomplete files unless this operation succeeds.

@@ -65,8 +65,7 @@ fn in_start_order<'a>(volumes: &Volumes, group: &'a DataGroup) -> Vec<(GroupKey,
     if let Some(revision) = volumes.state().current(&group.key.deployment) {
         commands.sort_by_key(|(service, _)| revision.spec.prerequisites_of(service).len());
     }
-    let key_of = |service: &ServiceName| GroupKey { service: service.clone(), ..group.key.clone() };
-    commands.into_iter().map(|(service, spec)| (key_of(service), spec)).collect()
+    commands.into_iter().map(|(service, spec)| (group.key.with_service(service), spec)).collect()
 }
 
 /// Names the service of a failed command, if the name of the group does not.

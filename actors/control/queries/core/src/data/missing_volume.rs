@@ -35,11 +35,8 @@ pub fn missing_volume_fault_of(state: &State, instance: &Instance, name: &str) -
     let Some(group) = group.ok().filter(|group| state.has_repository(group)) else {
         return fault;
     };
-    let mut subject = group.key;
     // The other members still have their data, which is newer than any backup.
-    if subject.is_project() {
-        subject.service = instance.service.clone();
-    }
+    let subject = group.key.for_member(&instance.service);
     let restore =
         format!("`{}` brings its last backup back", state.command_for_group("restore", &subject));
     let message = format!(

@@ -238,7 +238,7 @@ impl Check<'_> {
         }
         if part.kind == PartKind::Anonymous {
             return is_at_part(self.mounted)
-                && part.slot_in(&group.key) == self.mounted.instance.slot;
+                && group.key.slot_of(part.replica) == self.mounted.instance.slot;
         }
         // Several services may mount one host directory, or directories inside it.
         let mut saved = self.inventory.iter().filter(|other| is_at_part(other));

@@ -118,7 +118,7 @@ fn exists(state: &State, group: &DataGroup, part: &Part, source: &DataSource) ->
     if !source.is_anonymous() {
         return !state.records_of(source).is_empty();
     }
-    let slot = part.slot_in(&group.key);
+    let slot = group.key.slot_of(part.replica);
     state.group_instances(group).into_iter().any(|instance| {
         instance.service == part.service
             && instance.slot == slot

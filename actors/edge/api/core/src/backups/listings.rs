@@ -105,7 +105,7 @@ impl Listings {
 pub fn earlier_keys(key: &GroupKey, services: &[ServiceName]) -> Vec<GroupKey> {
     if key.is_project() {
         let members = services.iter().filter(|service| **service != key.service);
-        members.map(|service| GroupKey { service: service.clone(), ..key.clone() }).collect()
+        members.map(|service| key.with_service(service)).collect()
     } else if replica_of(key).is_some() && !services.is_empty() {
         vec![GroupKey::of_project(key.deployment.clone())]
     } else {

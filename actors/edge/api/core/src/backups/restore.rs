@@ -82,7 +82,7 @@ pub fn image_warnings(state: &State, subject: &GroupKey, backup: &Backup) -> Vec
     let mut warnings = Vec::from_iter(image_warning(state, subject, image, image_digest));
     if subject.is_project() {
         for (service, member) in members {
-            let key = GroupKey { service: service.clone(), ..subject.clone() };
+            let key = subject.with_service(service);
             warnings.extend(image_warning(state, &key, &member.image, &member.image_digest));
         }
     }

@@ -45,7 +45,7 @@ impl<'a> SavedService<'a> {
         contents: &Contents,
     ) -> Option<SavedService<'a>> {
         // Only a project's backup names the image of each service.
-        let named = if group.is_project() { service } else { &group.service };
+        let named = group.owner().service().unwrap_or(service);
         let (reference, digest) = match contents.members.get(named) {
             Some(member) => (&member.image, &member.image_digest),
             None => (&contents.image, &contents.image_digest),

@@ -201,7 +201,7 @@ pub(super) fn omission(group: &DataGroup, service: &ServiceName) -> Option<Warni
     } else {
         return None;
     };
-    let name = GroupKey { service: service.clone(), ..group.key.clone() };
+    let name = group.key.with_service(service);
     let message = format!("{name} does not run, so this backup {omitted}");
     Some(Fault::new(ErrorCode::BackupIncomplete, message))
 }

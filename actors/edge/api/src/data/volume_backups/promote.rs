@@ -122,15 +122,12 @@ impl<'a> Wanted<'a> {
             self.check_lost(host)?;
         }
         let skips_jobs = request.skip_jobs;
-        let mut key = group.key.clone();
         if let Some(number) = request.copy {
-            if key.is_project() {
-                key.service = request.service.as_str().into();
-            }
+            let key = group.key.for_member(&request.service.as_str().into());
             let promotion = NewPromotion { group: key, number, node: node.clone(), skips_jobs };
             return Ok(Way::Switch(Box::new(DataChange::Promote(promotion))));
         }
-        let promotion = DataChange::PromoteStandby { group: key, skips_jobs };
+        let promotion = DataChange::PromoteStandby { group: group.key.clone(), skips_jobs };
         // The state machine names the reason why there is no standby to promote.
         if let Some(place) = state.whole_standby(&group.key) {
             if let Some(named) = node.as_ref().filter(|named| **named != place.node) {

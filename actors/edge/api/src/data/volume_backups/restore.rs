@@ -14,7 +14,7 @@ use jaco_endpoints::view::{OperationView, RestorePlanView, RestoreRequest, Warni
 use jaco_endpoints::{PlanRestore, RestoreVolumes};
 use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, DataChange, NewRestore};
-use jaco_model::entity::{GroupKey, RestoreOptions};
+use jaco_model::entity::{GroupOwner, RestoreOptions};
 use jaco_model::{Fault, ServiceName, level};
 use jaco_queries::Protection;
 use jaco_state::{DataGroup, State, host_of};
@@ -45,9 +45,11 @@ async fn plan(
     let group = groups::find(&visible, deployment, &request.service, request.replica.as_deref())?;
     check_all_replicas(&group, request)?;
     let state = api.states.unfiltered();
-    let subgroup = state.subgroup(&group, &request.service.as_str().into());
+    let name = ServiceName::new(&request.service);
+    let service = GroupOwner::named(&name).service();
+    let subgroup = state.subgroup(&group, &name);
     let mut source = source(api, caller, &group, request)?;
-    if request.service != GroupKey::PROJECT {
+    if service.is_some() {
         source.confine_to(selection_of(&subgroup));
     } else if source.selection.is_some() {
         return Err(needs_member(&group).into());
@@ -60,8 +62,7 @@ async fn plan(
     let at = At::of_request(request.at, request.cluster_time);
     let found = source.choose(found, wanted, at)?;
     // The rows of a whole project must not be later than its files.
-    let is_service = request.service != GroupKey::PROJECT;
-    let selected = found.select_with_replay(wanted, at, |_| is_service)?;
+    let selected = found.select_with_replay(wanted, at, |_| service.is_some())?;
     let backup = selected.backup.clone();
     check_access(&state, &caller.rights, &found.group, &backup.contents)?;
     let mut doubts = selected.check_time()?;
@@ -74,10 +75,9 @@ async fn plan(
     if is_default && request.from.is_none() {
         found.check_default(&state, &group, &backup)?;
     }
-    let member = member(&group, request, &found);
+    let member = member(&group, service, &found);
     let group = state.stopped_by_restore(&group, member.as_ref(), &node);
-    let service = member.clone().unwrap_or_else(|| group.key.service.clone());
-    let subject = GroupKey { service, ..group.key.clone() };
+    let subject = group.key.with_service(member.as_ref().unwrap_or(&group.key.service));
     let backup = found.fitted_to(&backup, &group);
     let data_as_of = backup.time_after(replay.as_ref());
     let mut view = RestorePlanView {
@@ -120,14 +120,11 @@ fn effect_warnings(state: &State, started: &State, group: &DataGroup) -> Vec<War
 }
 
 /// Returns the member that the request names, or else the one whose earlier backup it has chosen.
-fn member(group: &DataGroup, request: &RestoreRequest, found: &Listing) -> Option<ServiceName> {
+fn member(group: &DataGroup, named: Option<&ServiceName>, found: &Listing) -> Option<ServiceName> {
     if !group.key.is_project() {
         return None;
     }
-    if request.service != GroupKey::PROJECT {
-        return Some(request.service.as_str().into());
-    }
-    if found.group.is_project() { None } else { Some(found.group.service.clone()) }
+    named.or(found.group.owner().service()).cloned()
 }
 
 fn check_all_replicas(group: &DataGroup, request: &RestoreRequest) -> Result<(), Fault> {

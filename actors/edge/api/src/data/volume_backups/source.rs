@@ -43,8 +43,6 @@ impl Source {
     /// Returns the source for the group `key` of these services. Without any, it is only the
     /// repository of that key.
     pub(crate) fn of_services(key: &GroupKey, services: &[ServiceName], target: &str) -> Source {
-        let others = services.iter().filter(|service| **service != key.service);
-        let others = others.map(|service| GroupKey { service: service.clone(), ..key.clone() });
         let mut source = Source {
             target: target.to_owned(),
             key: key.clone(),
@@ -55,7 +53,8 @@ impl Source {
         if key.is_project() {
             return source;
         }
-        source.other_keys.extend(others);
+        let others = services.iter().filter(|service| **service != key.service);
+        source.other_keys.extend(others.map(|service| key.with_service(service)));
         let replica = replica_of(key);
         source.selection =
             Some(Selection { services: services.to_vec(), volumes: Vec::new(), replica });

@@ -214,7 +214,7 @@ pub(crate) fn mounts_of(
     for part in saved_parts {
         let is_own = part.kind == PartKind::Anonymous
             && part.service == service.name
-            && part.slot_in(&group.key) == *slot;
+            && group.key.slot_of(part.replica) == *slot;
         if is_own && mounts.iter().all(|mount| mount.target != part.target) {
             let target = part.target.clone();
             mounts.push(SavedMount { target, saved: part.directory(), only: String::new() });

@@ -16,7 +16,7 @@ use super::switch_checks::{self, Work};
 use crate::State;
 use crate::rules::data::data_group::DataGroup;
 use jaco_model::data::{CopyObstacle, DataSource};
-use jaco_model::entity::{Backup, Part, PartKind, RestoreWork};
+use jaco_model::entity::{Backup, Part, PartKind, RestoreWork, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::VolumeSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
@@ -129,7 +129,7 @@ fn match_parts(
     backup: &Backup,
 ) -> Result<Vec<Destination>, Fault> {
     let Some(member) = member else { return match_all(state, group, None, backup) };
-    if !group.key.is_project() || !group.services.contains(member) {
+    if !group.members().contains(member) {
         return Err(refusal(state, group, &format!("it has no member {member}")));
     }
     match_all(state, &state.subgroup(group, member), Some(member), backup)
@@ -159,7 +159,7 @@ fn match_all(
     for is_match in rules {
         let mut unmatched = Vec::new();
         for part in saved {
-            let replica = replica_of(group, part);
+            let replica = group.key.replica_of(&Slot::Index(part.replica));
             match take_only_match(&mut own, |own| own.replica == replica && is_match(part, own)) {
                 Some(matched) => found.push(Destination::new(part, matched)),
                 None => unmatched.push(part),
@@ -190,11 +190,6 @@ fn match_all(
         ));
     }
     Ok(found)
-}
-
-/// Outside a project's group, each replica with data of its own is the first of its group.
-fn replica_of(group: &DataGroup, saved: &Part) -> u32 {
-    if group.key.is_project() { saved.replica } else { 0 }
 }
 
 fn has_same_key(saved: &Part, own: &Part) -> bool {
@@ -247,7 +242,7 @@ fn of_image_in(
     }
     let key = &group.key;
     let name = if group.services.contains(&saved.service) { &saved.service } else { successor };
-    let replica = replica_of(group, saved);
+    let replica = key.replica_of(&Slot::Index(saved.replica));
     if !state.anonymous_replicas(key, name).contains(&replica) {
         return None;
     }
@@ -256,7 +251,7 @@ fn of_image_in(
         return None;
     }
     let part = Part { service: name.clone(), replica, ..saved.clone() };
-    let source = DataSource::Anonymous(replica_in(&key.deployment, name, &part.slot_in(key)));
+    let source = DataSource::Anonymous(replica_in(&key.deployment, name, &key.slot_of(replica)));
     Some(Destination::new(saved, (part, source)))
 }
 

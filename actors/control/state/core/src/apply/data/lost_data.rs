@@ -97,10 +97,7 @@ fn record_of_original(state: &State, mounted: &MountedData<'_>) -> Option<Volume
     let instance = mounted.instance;
     let group = state.find_group(&instance.deployment, &instance.service, Some(&instance.slot));
     let group = group.ok()?.key;
-    let replica = match instance.slot {
-        Slot::Index(index) if group.is_project() => index,
-        Slot::Index(_) | Slot::Node(_) => 0,
-    };
+    let replica = group.replica_of(&instance.slot);
     let service = instance.service.clone();
     let part = Part { kind: PartKind::Anonymous, service, target: mounted.target.into(), replica };
     let name = DataSource::Anonymous(instance.id.replica.clone()).copy_name(&part);

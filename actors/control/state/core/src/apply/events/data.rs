@@ -198,7 +198,7 @@ fn record_standby(tx: &mut Tx<'_>, group: &GroupKey, place: &StandbyPlace, to: &
 fn of_group(tx: &Tx<'_>, group: &GroupKey, to: &str, message: String) -> ClusterEvent {
     ClusterEvent {
         deployment: Some(group.deployment.clone()),
-        service: if group.is_project() { None } else { Some(group.service.clone()) },
+        service: group.owner().service().cloned(),
         ..event(tx, EventType::Deployment, to, message)
     }
 }

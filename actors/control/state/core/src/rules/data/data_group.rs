@@ -46,6 +46,13 @@ pub struct DataGroup {
     pub standby: Option<StandbySpec>,
 }
 
+impl DataGroup {
+    /// Returns the services of a project's group. No other group has members.
+    pub fn members(&self) -> &[ServiceName] {
+        if self.key.is_project() { &self.services } else { &[] }
+    }
+}
+
 /// Linked services, each with its slots.
 type Members<'a> = [(&'a ServiceSpec, BTreeSet<Slot>)];
 
@@ -81,9 +88,9 @@ impl State {
         service: &ServiceName,
         slot: Option<&Slot>,
     ) -> Result<DataGroup, Fault> {
-        let is_of_project = GroupOwner::named(service) == GroupOwner::Project
-            || self.is_project_member(deployment, service);
-        if is_of_project && let Some(project) = self.project_group(deployment) {
+        if self.stands_for_project(deployment, service)
+            && let Some(project) = self.project_group(deployment)
+        {
             return Ok(project);
         }
         let (spec, own) = self.live_service(deployment, service)?;

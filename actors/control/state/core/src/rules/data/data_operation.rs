@@ -5,8 +5,8 @@ use crate::State;
 use crate::rules::deploy::assessment::assess_instance;
 use crate::rules::deploy::instances::host_of;
 use jaco_model::entity::{
-    BackupTarget, DataOperation, DataPhase, DataWork, GroupKey, Instance, InstanceState,
-    RestoreWork, Slot,
+    BackupTarget, DataOperation, DataPhase, DataWork, GroupKey, GroupOwner, Instance,
+    InstanceState, RestoreWork, Slot,
 };
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId};
@@ -278,26 +278,18 @@ pub fn command_for(verb: &str, group: &GroupKey, has_siblings: bool) -> String {
 
 /// Like [`arguments_for`], and names the first replica too if the group has siblings.
 fn distinct_arguments_for(group: &GroupKey, has_siblings: bool) -> String {
-    // `shop/` would restore or move the separate services too.
-    if has_siblings && group.is_project() {
-        return group.to_string();
+    let name = format!("{}/{}", group.deployment, group.service);
+    match (group.owner(), &group.slot) {
+        // `shop/` would restore or move the separate services too.
+        (GroupOwner::Project, _) if has_siblings => group.to_string(),
+        (GroupOwner::Project, _) => format!("{}/", group.deployment),
+        (_, Slot::Index(0)) if !has_siblings => name,
+        (_, Slot::Index(index)) => format!("{name} --replica {index}"),
+        (_, Slot::Node(host)) => format!("{name} --replica {host}"),
     }
-    let arguments = arguments_for(group);
-    if has_siblings && group.slot == Slot::Index(0) {
-        return format!("{arguments} --replica 0");
-    }
-    arguments
 }
 
 /// Returns the arguments that name a group on the command line.
 pub fn arguments_for(group: &GroupKey) -> String {
-    if group.is_project() {
-        return format!("{}/", group.deployment);
-    }
-    let replica = match &group.slot {
-        Slot::Index(0) => String::new(),
-        Slot::Index(index) => format!(" --replica {index}"),
-        Slot::Node(host) => format!(" --replica {host}"),
-    };
-    format!("{}/{}{replica}", group.deployment, group.service)
+    distinct_arguments_for(group, false)
 }

@@ -19,7 +19,7 @@ impl State {
         slot: &Slot,
         node: Option<&NodeId>,
     ) -> bool {
-        if group.key.is_project() && group.services.contains(&service.name) {
+        if group.members().contains(&service.name) {
             return true;
         }
         if *slot == group.key.slot && self.is_main_service(group, &service.name) {

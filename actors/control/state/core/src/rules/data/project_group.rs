@@ -34,6 +34,11 @@ impl State {
         self.current(name).is_some_and(|record| record.is_project_member(service))
     }
 
+    /// Returns true for [`GroupKey::PROJECT`] and for each member.
+    pub(super) fn stands_for_project(&self, name: &DeploymentName, service: &ServiceName) -> bool {
+        GroupOwner::named(service) == GroupOwner::Project || self.is_project_member(name, service)
+    }
+
     /// Returns the services for which an owner stands: the members of a project, or the one service.
     pub fn services_of_owner<'a>(
         &'a self,
@@ -74,9 +79,7 @@ impl State {
         service: &ServiceName,
     ) -> Option<&StandbySpec> {
         let spec = self.live_spec(name)?;
-        if GroupOwner::named(service) == GroupOwner::Project
-            || self.is_project_member(name, service)
-        {
+        if self.stands_for_project(name, service) {
             return spec.project_data.as_ref()?.standby.as_ref();
         }
         self.current(name)?
@@ -92,9 +95,7 @@ impl State {
         service: &ServiceName,
     ) -> Option<&BackupSpec> {
         let spec = self.live_spec(name)?;
-        if GroupOwner::named(service) == GroupOwner::Project
-            || self.is_project_member(name, service)
-        {
+        if self.stands_for_project(name, service) {
             return spec.project_data.as_ref()?.backup.as_ref();
         }
         self.current(name)?

@@ -3,7 +3,6 @@
 use super::data_group::DataGroup;
 use crate::State;
 use jaco_model::ServiceName;
-use jaco_model::entity::GroupKey;
 
 impl State {
     /// Returns true if this cluster has seen the group's repository in the group's target. For a
@@ -11,10 +10,9 @@ impl State {
     pub fn has_repository(&self, group: &DataGroup) -> bool {
         let target = group.backup.as_ref().and_then(|backup| self.backup_targets.get(&backup.to));
         let has_seen = |service: &ServiceName| {
-            let key = GroupKey { service: service.clone(), ..group.key.clone() };
+            let key = group.key.with_service(service);
             target.is_some_and(|target| target.repositories.contains(&key.to_string()))
         };
-        has_seen(&group.key.service)
-            || (group.key.is_project() && group.services.iter().any(has_seen))
+        has_seen(&group.key.service) || group.members().iter().any(has_seen)
     }
 }

@@ -11,7 +11,7 @@ use crate::State;
 use crate::apply::replay;
 use crate::rules::deploy::instances::host_of;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{Part, PartKind, PromoteWork, Role, Slot, Unsaved, VolumeCopy};
+use jaco_model::entity::{Part, PartKind, PromoteWork, Role, Unsaved, VolumeCopy};
 use jaco_model::name::replica_in;
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,12 +62,9 @@ impl DataGroup {
             return None;
         }
         // The copy may be from before the project's group was formed or divided.
-        let replica = match copy.slot() {
-            Slot::Index(index) if self.key.is_project() => index,
-            _ => 0,
-        };
+        let replica = self.key.replica_of(&copy.slot());
         let part = Part { replica, ..copy.part.clone() };
-        let owner = replica_in(&self.key.deployment, service, &part.slot_in(&self.key));
+        let owner = replica_in(&self.key.deployment, service, &self.key.slot_of(replica));
         Some((part, DataSource::Anonymous(owner))).filter(is_named)
     }
 }

@@ -13,8 +13,7 @@ impl State {
     /// its data. Any other group is returned whole, and so is one without that member.
     pub fn subgroup(&self, group: &DataGroup, member: &ServiceName) -> DataGroup {
         let mut subgroup = group.clone();
-        if group.key.is_project()
-            && group.services.contains(member)
+        if group.members().contains(member)
             && let Some(spec) = self.live_spec(&group.key.deployment)
             && let Some(record) = self.current(&group.key.deployment)
             && let Some(service) = spec.services.get(member)

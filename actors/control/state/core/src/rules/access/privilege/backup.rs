@@ -48,7 +48,7 @@ impl State {
 fn of_directories(group: &DataGroup, change: &'static str) -> Option<Refusal> {
     let fields = directory_fields(group.parts.iter().map(|(_, source)| source));
     let (first, _) = group.parts.iter().find(|(_, source)| source.is_directory())?;
-    let service = if group.key.is_project() { &first.service } else { &group.key.service };
+    let service = group.key.owner().service().unwrap_or(&first.service);
     Some(Refusal { service: service.to_string(), change, fields })
 }
 
