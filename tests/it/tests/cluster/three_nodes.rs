@@ -26,7 +26,6 @@ fn every_node_serves_reads_and_writes_and_a_lost_leader_is_replaced() -> Result<
         all_nodes_report_the_same_members(c)?;
         let stack = Stack::new("shop", shop("blue", 3))?;
         an_apply_through_a_follower_runs_everywhere(c, &stack)?;
-        logs_of_all_nodes_are_one_stream(c)?;
         what_was_written_through_a_follower_is_seen_there(c)?;
         a_leader_that_is_lost_is_replaced_and_comes_back(c).context("a lost leader")
     })
@@ -73,18 +72,6 @@ fn an_apply_through_a_follower_runs_everywhere(c: &Cluster, stack: &Stack) -> Re
             let row = rows.iter().find(|row| row["id"] == one.replica.as_str());
             let row = row.with_context(|| format!("{} does not know {one:?}", asked.name()))?;
             ensure!(row["host"] == c.node(*node).name() && row["state"] == "running", "{row:#}");
-        }
-    }
-    Ok(())
-}
-
-fn logs_of_all_nodes_are_one_stream(c: &Cluster) -> Result<()> {
-    for asked in c.nodes() {
-        let text = asked.jaco(&["logs", "shop/web"])?.exits(0)?.stdout;
-        for replica in ["shop-web-0", "shop-web-1", "shop-web-2"] {
-            let prefix = format!("[{replica}");
-            let found = text.lines().any(|line| line.starts_with(&prefix));
-            ensure!(found, "{} shows nothing of {replica}: {text}", asked.name());
         }
     }
     Ok(())

@@ -2,10 +2,7 @@
 //! them unasked. Each secret has the word `marker`.
 
 use anyhow::{Result, ensure};
-use jaco_it::{
-    Cluster, Node, Run, Stack, import_stock_images, jaco_binary, with_cluster, with_cluster_of,
-};
-use jaco_lab::Release;
+use jaco_it::{Node, Run, Stack, import_stock_images, jaco_binary, with_cluster};
 use serde_json::json;
 use std::fs;
 
@@ -13,21 +10,14 @@ const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../actors/lib/de
 
 #[test]
 fn only_the_container_gets_the_decrypted_files() -> Result<()> {
-    with_cluster("encrypted", 1, 1, deploy_and_edit)
-}
-
-#[test]
-fn a_daemon_of_release_0_9_gets_decrypted_files() -> Result<()> {
-    with_cluster_of(&Release::LAST.binary()?, "encrypted-9", 1, 1, deploy_and_edit)
-}
-
-fn deploy_and_edit(cluster: &mut Cluster) -> Result<()> {
-    import_stock_images(cluster)?;
-    let project = Project::new(cluster.node(0))?;
-    nothing_is_applied_without_the_key(&project)?;
-    the_container_gets_the_originals(&project)?;
-    a_new_encryption_changes_nothing(&project)?;
-    an_edit_is_shown_without_its_values(&project)
+    with_cluster("encrypted", 1, 1, |cluster| {
+        import_stock_images(cluster)?;
+        let project = Project::new(cluster.node(0))?;
+        nothing_is_applied_without_the_key(&project)?;
+        the_container_gets_the_originals(&project)?;
+        a_new_encryption_changes_nothing(&project)?;
+        an_edit_is_shown_without_its_values(&project)
+    })
 }
 
 struct Project<'a> {

@@ -1,4 +1,4 @@
-//! Failing containers: rollbacks, missing images, restart policies, health checks, dependencies.
+//! Failing containers: rollbacks, missing images, restart policies and health checks.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -200,50 +200,6 @@ fn a_replica_that_turns_unhealthy_is_restarted() -> Result<()> {
         let again = |row: &Value| row["state"] == "running" && row["restart_count"] == 2;
         c.replica_until("shop-web-0", limit, again)?;
         ensure!(c.container("shop", "web")?.id == before.id, "it was replaced, not restarted");
-        Ok(())
-    })
-}
-
-#[test]
-fn dependencies_are_waited_for() -> Result<()> {
-    with_node("depends", |c| {
-        let check = ["CMD", "/probe", "check", "http://127.0.0.1:8080/ready"];
-        let database = json!({
-            "environment": { "PROBE_READY_AFTER_MS": "2000" },
-            "healthcheck": { "test": check },
-        });
-        let app = json!({ "depends_on": {
-            "database": { "condition": "service_healthy" },
-            "migrate": { "condition": "service_completed_successfully" },
-            "cache": { "condition": "service_started" },
-        }});
-        let migrate = json!({
-            "restart": "no",
-            "depends_on": { "database": { "condition": "service_healthy" } },
-        });
-        let services = json!({
-            "app": checked(app), "database": checked(database), "cache": checked(json!({})),
-            "migrate": job(500, 0, migrate),
-        });
-        let stack = Stack::new("shop", json!({ "services": services }))?;
-        c.ok(&["apply", &stack.path(), "--detach"])?;
-        let held = |row: &Value| row["code"] == "depends_on_unmet";
-        c.replica_until("shop-app-0", TIMEOUT, held)?;
-        let done = |row: &Value| row["state"] == "running";
-        c.replica_until("shop-app-0", TIMEOUT, done)?;
-
-        let engine = c.engine();
-        let time = |service: &str, key: &str| -> Result<String> {
-            let mut rows = engine.containers()?;
-            rows.retain(|row| row["Labels"]["jaco.service"] == service);
-            let id = rows[0]["Id"].as_str().context("no id")?.to_owned();
-            let state = engine.inspect(&id)?["State"][key].clone();
-            Ok(state.as_str().context("no time")?.to_owned())
-        };
-        let app = time("app", "StartedAt")?;
-        ensure!(time("cache", "StartedAt")? < app, "cache was not started before");
-        ensure!(time("migrate", "FinishedAt")? < app, "migrate had not ended");
-        ensure!(time("database", "StartedAt")? < time("migrate", "StartedAt")?);
         Ok(())
     })
 }

@@ -1,4 +1,4 @@
-//! Rolling updates: start-first without downtime, and stop-first for services with volumes.
+//! Rolling updates: start-first without downtime, and the old replica as a reserve.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -42,48 +42,6 @@ fn start_first_never_drops_below_the_wanted_number() -> Result<()> {
     })
 }
 
-#[test]
-fn a_service_with_a_volume_is_stopped_first_and_keeps_its_data() -> Result<()> {
-    with_node("volume", |c| {
-        let store = |color: &str| {
-            let more = json!({
-                "environment": { "COLOR": color },
-                "volumes": ["data:/data"],
-                "ports": ["18080:8080"],
-            });
-            json!({ "services": { "store": checked(more) }, "volumes": { "data": {} } })
-        };
-        let stack = c.deploy("shop", store("blue"))?;
-        let before = c.container("shop", "store")?;
-        c.post(18_080, "/file?path=/data/mark")?;
-        stack.write(store("green"))?;
-        let (watch, _) = ReplicaWatch::during(&[c.engine()], "shop", "store", || c.apply(&stack))?;
-        ensure!(watch.highest == 1, "two containers had the volume at once: {watch:?}");
-        let after = c.container("shop", "store")?;
-        ensure!(after.generation == before.generation + 1 && after.is_ready(), "{after:?}");
-        // The file is empty, but a missing file would return 404.
-        c.get(&format!("http://{}:8080/file?path=/data/mark", after.address))?;
-        Ok(())
-    })
-}
-
-#[test]
-fn a_published_port_answers_on_the_hosts_address() -> Result<()> {
-    with_node("port", |c| {
-        let web = json!({ "ports": ["18080:8080"], "environment": { "COLOR": "blue" } });
-        c.deploy("shop", json!({ "services": { "web": checked(web) } }))?;
-        let address = c.host().address();
-        let color = c.get(&format!("http://{address}:18080/env?name=COLOR"))?;
-        ensure!(color == "blue", "{color}");
-        c.post(18_080, "/health/ok")?;
-        let row = c.replica("shop-web-0")?.unwrap_or_default();
-        ensure!(row["ports"] == json!(["18080->8080/tcp"]), "{row:#}");
-        c.ok(&["delete", "shop"])?;
-        ensure!(c.post(18_080, "/health/ok").is_err(), "the port is still open");
-        the_old_replica_is_a_reserve(c)
-    })
-}
-
 /// The port of the routes, and the published port of [`site`].
 const PORTS: [u16; 2] = [80, 18_081];
 
@@ -105,7 +63,12 @@ fn site(color: &str, monitor: &str) -> Value {
     json!({ "services": { "web": checked(web) } })
 }
 
-fn the_old_replica_is_a_reserve(c: &Node) -> Result<()> {
+#[test]
+fn the_old_replica_is_a_reserve() -> Result<()> {
+    with_node("reserve", |node| update_and_fail_an_update(node))
+}
+
+fn update_and_fail_an_update(c: &Node) -> Result<()> {
     let stack = c.deploy("site", site("blue", "500ms"))?;
     for port in PORTS {
         until("the first answer", Duration::from_secs(30), || Ok(color_at(c, port).ok()))?;

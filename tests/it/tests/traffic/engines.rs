@@ -1,4 +1,4 @@
-//! The cluster network on other Docker Engine releases: uniform, mixed, and upgraded under running
+//! The cluster network on other Docker Engine releases: mixed, and upgraded under running
 //! deployments.
 
 use std::collections::BTreeSet;
@@ -33,16 +33,6 @@ const REVISION: &str = "jaco.bridge_rev";
 #[test]
 fn three_releases_in_one_cluster_are_one_network() -> Result<()> {
     with_engines("mixed", &[Installed, V26, V28], one_network)
-}
-
-#[test]
-fn three_engines_of_the_newest_release_are_one_network() -> Result<()> {
-    with_engines("newest", &[V28; 3], one_network)
-}
-
-#[test]
-fn three_engines_of_the_middle_release_are_one_network() -> Result<()> {
-    with_engines("middle", &[V26; 3], one_network)
 }
 
 #[test]

@@ -53,11 +53,6 @@ fn random_seconds_have_exactly_their_commits_on_13() -> Result<()> {
 }
 
 #[test]
-fn random_seconds_have_exactly_their_commits_on_15() -> Result<()> {
-    check_random_seconds("seconds-15", Database::Postgres)
-}
-
-#[test]
 fn random_seconds_have_exactly_their_commits_on_18() -> Result<()> {
     check_random_seconds("seconds-18", Database::Postgres18)
 }

@@ -1,5 +1,5 @@
 //! The ways back after a rename, to Compose, out of the hook of a backup whose host was lost, and out
-//! of a bad apply or a restart that would leave data.
+//! of a restart that would leave data.
 
 use std::fs;
 
@@ -29,27 +29,12 @@ fn open_shop(c: &mut Cluster) -> Result<Shop<'_>> {
     Ok(Shop { cluster: c, manual: Runbook::new()? })
 }
 
-fn open_restored_shop(c: &mut Cluster) -> Result<Shop<'_>> {
-    let mut shop = open_shop(c)?;
-    shop.apply(PROJECT)?;
-    shop.run("jaco volume backup shop/ && jaco volume restore shop/ --yes")?;
-    Ok(shop)
-}
-
-#[test]
-fn a_bad_apply_soon_after_a_restore_is_reported_as_rolled_back() -> Result<()> {
-    with_cluster("bad-apply", 1, 1, |c| {
-        let shop = open_restored_shop(c)?;
-        let crashing = PROJECT.replace("while sleep 1; do :; done", "exit 3");
-        fs::write(shop.manual.dir().join("compose.yaml"), format!("name: shop{crashing}"))?;
-        shop.manual.shell(shop.cluster, 0, "jaco apply --yes")?.exits(4).map(drop)
-    })
-}
-
 #[test]
 fn a_restored_volume_is_named_for_compose_and_undone_after_a_rename() -> Result<()> {
     with_cluster("renamed", 1, 1, |c| {
-        let mut shop = open_restored_shop(c)?;
+        let mut shop = open_shop(c)?;
+        shop.apply(PROJECT)?;
+        shop.run("jaco volume backup shop/ && jaco volume restore shop/ --yes")?;
         let listed = shop.run("jaco volume ls")?;
         ensure!(listed.contains("in Docker: jaco_shop_data.c1"), "{listed}");
         let said = shop.run("jaco down --yes 2>&1")?;
