@@ -33,6 +33,7 @@ mod recovery;
 mod rekey;
 mod resource;
 mod revision;
+mod revision_summary;
 mod rollout;
 mod route_ports;
 mod run;
@@ -95,12 +96,15 @@ pub use node::{
     NodeStatus, Platform, Tombstone, WrittenDirectory,
 };
 pub use recovery::{BackupSchedule, Lineage, LogOutline, Recovery, RecoveryKind};
-pub use rekey::{ExposedCertificate, ExposedCertificateId, KeyChange, Rekey, RevokedToken};
+pub use rekey::{
+    ExposedCertificate, ExposedCertificateId, KeyChange, Rekey, RekeyWarning, RevokedToken,
+};
 pub use resource::{ClusterNetwork, Object, ObjectKey, ObjectUser};
 pub use revision::{
     Deployment, Documents, FormerHome, Origin, RetiredService, RevisionRecord, RevisionStatus,
     ScaleOverride, Volume,
 };
+pub use revision_summary::{RevisionChange, RevisionSummary};
 pub use rollout::{Rollout, RolloutState};
 pub use route_ports::RoutePorts;
 pub use run::{Run, RunState, ScheduleKey, ScheduleRecord, Trigger};

@@ -70,6 +70,9 @@ pub const PROMPT_RETRIES: u32 = 10;
 /// Enables [`crate::command::LeaderLoss`].
 pub const LEADER_LOSS_EVENTS: u32 = 10;
 
+/// The state stores descriptions as typed values, and its hash has the words of no stored fault.
+pub const STORED_CODES: u32 = 10;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 7] = [
     ((0, 1, 0), 1),

@@ -6,6 +6,7 @@ use crate::spec::SecretText;
 use crate::{Identity, Millis, NodeId, NodeName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 /// The last rekey of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,8 +29,45 @@ pub struct Rekey {
     pub n_certificates: usize,
     /// The latest expiry of an exposed certificate.
     pub certificates_expire_at: Option<WallMs>,
-    /// Describes the accounts that were lost, and the revocations that were refused.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<RekeyWarning>,
+}
+
+/// A key that a rekey could not replace or revoke. `detail` is the cause that the leader has reported.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RekeyWarning {
+    /// The ACME account could be neither changed nor deactivated.
+    AccountLost { url: String, detail: String },
+    /// The CA cannot change keys, and has deactivated the account.
+    AccountDeactivated { url: String },
+    /// The exposed certificate stays valid until it expires.
+    RevocationRefused { domain: String, not_after: WallMs, detail: String },
+    /// The sentence that was stored below [`crate::level::STORED_CODES`].
+    #[serde(untagged)]
+    Text(String),
+}
+
+impl fmt::Display for RekeyWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let advice = "correct the CAA records that name it, if there are any";
+        match self {
+            RekeyWarning::AccountLost { url, detail } => write!(
+                f,
+                "the ACME account {url} was given up, and somebody else may hold it ({detail}); \
+                 {advice}"
+            ),
+            RekeyWarning::AccountDeactivated { url } => write!(
+                f,
+                "the ACME account {url} was deactivated, because its CA cannot change keys; {advice}"
+            ),
+            RekeyWarning::RevocationRefused { domain, not_after, detail } => write!(
+                f,
+                "the old certificate of {domain} is valid until {not_after}, because its CA \
+                 refuses to revoke it ({detail})"
+            ),
+            RekeyWarning::Text(text) => f.write_str(text),
+        }
+    }
 }
 
 /// The properties with which a token can be issued again.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{ImagePin, Promise, Slot};
+use super::{ImagePin, Promise, RevisionSummary, Slot};
 
 /// A deployment. Its spec is in the current [`RevisionRecord`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,8 +151,7 @@ pub struct RevisionRecord {
     /// The reason why its rollout failed, with service, instance and host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<Fault>,
-    /// A short description of the changes.
-    pub summary: String,
+    pub summary: RevisionSummary,
     /// Services whose containers have anonymous volumes. Nodes report this, because images can
     /// declare such volumes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -7,9 +7,11 @@
 use crate::entity::DataChoice;
 use crate::{ErrorCode, Fault};
 
-/// The details that count at one kind of place in the state.
+/// The details that count in the faults of one type of entity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Facts {
+    /// No detail counts.
+    CodeOnly,
     /// The reason why a replica waits, or why its instance does not run.
     Replica,
     /// The failure of a rollout or a revision.
@@ -23,17 +25,21 @@ pub enum Facts {
 impl Facts {
     /// Reduces a fault to its code and these details.
     pub fn reduce(self, fault: &mut Fault) {
-        // With other codes, `reason` may be a sentence.
-        let has_pull_reason = fault.code == ErrorCode::ImagePullFailed
-            && matches!(self, Facts::Replica | Facts::Rollout);
         fault.message.clear();
-        fault.details.retain(|key, _| {
-            self.keys().contains(&key.as_str()) || (has_pull_reason && key == "reason")
-        });
+        fault.details.retain(|key, _| self.includes(fault.code.as_str(), key));
+    }
+
+    /// Returns true if the detail `key` counts in a fault with this code.
+    pub fn includes(self, code: &str, key: &str) -> bool {
+        // With other codes, `reason` may be a sentence.
+        let has_pull_reason = code == ErrorCode::ImagePullFailed.as_str()
+            && matches!(self, Facts::Replica | Facts::Rollout);
+        self.keys().contains(&key) || (has_pull_reason && key == "reason")
     }
 
     fn keys(self) -> &'static [&'static str] {
         match self {
+            Facts::CodeOnly => &[],
             Facts::Replica => {
                 &["by", "condition", "depends_on", "missing_volume", "move", "op", "restore"]
             }

@@ -21,7 +21,7 @@ fn account(world: &World) -> AcmeAccount {
 }
 
 fn warnings(world: &World) -> String {
-    world.state().last_rekey().unwrap().warnings.concat()
+    world.state().last_rekey().unwrap().warnings.iter().map(ToString::to_string).collect()
 }
 
 #[test]

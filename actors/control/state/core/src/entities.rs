@@ -3,8 +3,6 @@
 //!
 //! A new type needs a field in [`State`], a row here and an [`Entity`] implementation. A released
 //! row never changes, and rows keep their order, which is that of the sections of a snapshot.
-//!
-//! Long because it is the one list of all types.
 
 mod data;
 mod follow;
@@ -12,7 +10,7 @@ mod rekey;
 mod settings;
 
 use crate::record::{AuditLine, Counter, RequestRecord};
-use crate::state_hash::{DigestSum, forget_text, keep_facts};
+use crate::state_hash::DigestSum;
 use crate::store::{Entity, Stored, Table, Visit, index_insert, index_remove};
 use crate::{DeletedDeployment, LogErasure, ServiceKey, State};
 use imbl::OrdMap;
@@ -144,31 +142,23 @@ impl Entity for ClusterNetwork {}
 impl Entity for Recovery {}
 
 impl Entity for RevisionRecord {
+    const FACTS: Facts = Facts::Rollout;
+
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.applied_at);
         self.file_times.values_mut().for_each(visit);
     }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |record| {
-            record.failure.iter_mut().for_each(keep_facts(Facts::Rollout, level))
-        })
-    }
 }
 
 impl Entity for Replica {
+    const FACTS: Facts = Facts::Replica;
+
     fn visit_times(&mut self, visit: Visit<'_>) {
         self.past.iter_mut().for_each(|ended| ended.visit_times(visit));
         if let Some(crashes) = &mut self.crashes {
             visit(&mut crashes.last.at);
             crashes.serving_since.iter_mut().for_each(visit);
         }
-    }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |replica| {
-            let crash = replica.crashes.iter_mut().map(|crashes| &mut crashes.last.fault);
-            replica.waiting.iter_mut().chain(crash).for_each(keep_facts(Facts::Replica, level));
-            replica.past.iter_mut().for_each(|instance| forget_texts_of_instance(instance, level));
-        })
     }
     fn index(&self, state: &mut State) {
         let key = (self.deployment.clone(), self.service.clone());
@@ -181,6 +171,8 @@ impl Entity for Replica {
 }
 
 impl Entity for Instance {
+    const FACTS: Facts = Facts::Replica;
+
     fn visit_times(&mut self, visit: Visit<'_>) {
         let status = &mut self.status;
         visit(&mut self.created_at);
@@ -188,9 +180,6 @@ impl Entity for Instance {
         status.started_at.iter_mut().for_each(&mut *visit);
         status.last_health_at.iter_mut().chain(&mut status.memory_killed_at).for_each(&mut *visit);
         status.history.iter_mut().for_each(|step| visit(&mut step.ts));
-    }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |instance| forget_texts_of_instance(instance, level))
     }
     fn index(&self, state: &mut State) {
         index_insert(&mut state.instances_by_node, self.node.clone(), self.id.clone());
@@ -204,11 +193,6 @@ impl Entity for Instance {
     }
 }
 
-fn forget_texts_of_instance(Instance { status, .. }: &mut Instance, level: u32) {
-    let earlier = status.history.iter_mut().filter_map(|step| step.fault.as_mut());
-    status.fault.iter_mut().chain(earlier).for_each(keep_facts(Facts::Replica, level));
-}
-
 // The times of a schedule are external, so they do not follow a clock that is set back.
 impl Entity for ScheduleRecord {}
 
@@ -217,9 +201,6 @@ impl Entity for Run {
         visit(&mut self.created_at);
         let times = [&mut self.start_by, &mut self.started_at, &mut self.finished_at];
         times.into_iter().flatten().for_each(visit);
-    }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |run| run.fault.iter_mut().for_each(forget_text))
     }
     fn index(&self, state: &mut State) {
         let name = self.deployment.clone();
@@ -258,13 +239,10 @@ impl Entity for EntryNode {
 }
 
 impl Entity for Rollout {
+    const FACTS: Facts = Facts::Rollout;
+
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.started_at);
-    }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |rollout| {
-            rollout.reason.iter_mut().for_each(keep_facts(Facts::Rollout, level))
-        })
     }
 }
 
@@ -297,13 +275,6 @@ impl Entity for Volume {
 impl Entity for RequestRecord {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.at);
-    }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |request| {
-            if let Err(fault) = &mut request.result {
-                forget_text(fault);
-            }
-        })
     }
     fn index(&self, state: &mut State) {
         state.requests_by_age.insert((self.at, self.id));

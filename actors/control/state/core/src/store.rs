@@ -10,6 +10,7 @@ use ipnet::Ipv4Net;
 use jaco_codec::Json;
 use jaco_model::WallMs;
 use jaco_model::entity::ClusterMeta;
+use jaco_model::error::Facts;
 use std::sync::Arc;
 
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&mut WallMs);
@@ -27,10 +28,12 @@ pub(crate) trait Stored: Json + PartialEq + Clone + 'static {
 
 /// A record that the state stores in a map, under a key derived from the record.
 pub(crate) trait Entity: Stored {
-    /// Returns the entity's part of the state hash at a feature level. A type that contains errors
-    /// overrides this with [`DigestSum::with_errors`].
-    fn digest(&self, _level: u32) -> DigestSum {
-        DigestSum::of(Self::TAG, self)
+    /// The details of its faults that the state hash has, because rules read them.
+    const FACTS: Facts = Facts::CodeOnly;
+
+    /// Returns the entity's part of the state hash at a feature level.
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::of_entity(self, level)
     }
     /// Calls `visit` on each timestamp from the cluster's or a node's clock, so that it follows a
     /// clock that is set back.

@@ -273,7 +273,7 @@ pub(crate) fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
         failure: record.failure_details(),
         digests: digests.clone(),
         images: digests,
-        summary: record.summary.clone(),
+        summary: record.summary.to_string(),
         changes: changes(state, record),
         earlier_versions: Vec::from_iter(jaco_queries::earlier_versions(state, record)),
     }

@@ -38,7 +38,7 @@ fn next_keys(world: &World) -> BTreeSet<&str> {
 }
 
 fn warnings(world: &World) -> String {
-    world.state.last_rekey().unwrap().warnings.concat()
+    world.state.last_rekey().unwrap().warnings.iter().map(ToString::to_string).collect()
 }
 
 fn silence() -> Outcome {

@@ -5,7 +5,8 @@
 //! handlers validate before they write. Scheduler steps and node reports are the exception: each
 //! item is validated separately, and a stale one is skipped with [`Event::Dropped`].
 //!
-//! Audit fields are part of the state hash. No handler may branch on the text of a stored error.
+//! Audit fields are part of the state hash, so they hold values and no sentences. No handler may
+//! branch on the text of a stored error.
 //! [`replay`] has what differs for the entries of earlier releases.
 
 mod access;
@@ -24,6 +25,7 @@ pub(crate) use deploy::scale::unknown_service;
 pub(crate) use traffic::acme::UNUSED_KEPT;
 
 use crate::State;
+use crate::store::Entity;
 use access::{authorize, session, token};
 use cluster::{
     clock, cluster_backup, incidents, keyring, membership, node, node_maintenance, recovery, rekey,
@@ -36,6 +38,7 @@ use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{ClusterMeta, Deployment, Instance, InstanceState, Node, PendingRevision};
 use jaco_model::event::Event;
 use jaco_model::lease::DataLease;
+use jaco_model::level::STORED_CODES;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Generation, Identity, TokenId, WallMs};
 use jobs::runs;
 use std::collections::BTreeSet;
@@ -285,6 +288,22 @@ impl<'a> Tx<'a> {
     fn mark_changed(&mut self, deployment: &DeploymentName) {
         if !self.changed.contains(deployment) {
             self.changed.insert(deployment.clone());
+        }
+    }
+
+    /// Stores an entity of a deployment in which the state machine words a text.
+    ///
+    /// Members may have stored that text in other words, and so disagree on whether it has changed.
+    /// New words alone therefore reach the watchers, but the deployment is not reconciled for them.
+    fn put_worded<E: Entity>(&mut self, deployment: &DeploymentName, entity: E) {
+        let earlier_sum = self.state.sum;
+        if !self.state.put(entity) {
+            return;
+        }
+        if self.state.sum == earlier_sum && self.state.feature_level() >= STORED_CODES {
+            self.events.push(Event::DeploymentChanged(deployment.clone()));
+        } else {
+            self.mark_changed(deployment);
         }
     }
 

@@ -6,12 +6,14 @@
 //!
 //! The state tells which rules apply, because the raise of its level is an entry too. A cluster is
 //! raised to [`jaco_model::level::FLOOR`] before its daemons serve, so no old rule applies to a
-//! cluster in use. A new cluster passes through it too: it begins at level 1.
+//! cluster in use, except that the floor still stores and hashes sentences. A new cluster passes
+//! through this module too: it begins at level 1.
 //!
 //! | file | has | called by |
 //! |---|---|---|
 //! | `entities` | the fields and entities that a level does not store | every write |
-//! | `sentences` | the texts that a level has hashed in other words | `entities`, and two refusals |
+//! | `sentences` | the sentences that a level stores and hashes | `entities`, and two refusals |
+//! | `faults` | the parts of stored faults that a level hashes | the state hash |
 //! | `raise` | the records that a raise adds, because lower levels lack them | every raise |
 //! | `rules` | the old variants of rules | the rule that has replaced each |
 //! | `levels` | the rules that a level lacks altogether | those rules, through [`State::predates`] |
@@ -20,20 +22,22 @@
 //! possible. To read a rule as it works today, take `predates` as false, and skip the other calls.
 //!
 //! Texts outside the hash are replayed in today's words. These are the texts of events, and from
-//! level 6 on those of stored errors. Levels 1 and 5 hash all of an error, so the words of a refusal
-//! that they can produce must not change.
+//! level 6 on those of most stored errors. Where a level hashes all of an error, as `faults` tells,
+//! a change of its words needs the old ones in `sentences`.
 //!
 //! The level that a command needs plays no part here: its proposer has checked that.
 //!
 //! Tested by `tests/state/replay`, and with the logs of all releases by `src/daemon/releases.rs`.
 
 mod entities;
+mod faults;
 mod levels;
 mod raise;
 mod rules;
 mod sentences;
 
 pub(crate) use entities::{as_replied, as_stored, reduce_status};
+pub(crate) use faults::as_hashed;
 pub(crate) use levels::*;
 pub(super) use raise::{backfill, list_member_keys};
 pub(crate) use rules::{

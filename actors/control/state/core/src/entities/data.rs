@@ -1,9 +1,8 @@
-//! The timestamps and digests of backup targets, data groups, their operations, copies and standbys.
+//! The timestamps and facts of backup targets, data groups, their operations, copies and standbys.
 
-use crate::state_hash::{DigestSum, forget_text, keep_facts};
 use crate::store::{Entity, Visit};
 use jaco_model::entity::{
-    BackupTarget, DataOperation, DataWork, Divergence, GroupRecord, OutOfSync, Standby, VolumeCopy,
+    BackupTarget, DataOperation, DataWork, Divergence, GroupRecord, Standby, VolumeCopy,
 };
 use jaco_model::error::Facts;
 
@@ -36,15 +35,11 @@ impl Entity for GroupRecord {
         }
         self.maintained_at.iter_mut().for_each(visit);
     }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |record| {
-            let failure = record.failures.iter_mut().map(|failures| &mut failures.fault);
-            failure.chain(&mut record.maintenance_fault).for_each(forget_text);
-        })
-    }
 }
 
 impl Entity for DataOperation {
+    const FACTS: Facts = Facts::Copies;
+
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.created_at);
         visit(&mut self.changed_at);
@@ -54,11 +49,6 @@ impl Entity for DataOperation {
         if let DataWork::Promote(work) = &mut self.work {
             work.lost.iter_mut().for_each(|lost| visit(&mut lost.since));
         }
-    }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |operation| {
-            operation.fault.iter_mut().for_each(keep_facts(Facts::Copies, level))
-        })
     }
 }
 
@@ -81,6 +71,8 @@ impl Entity for VolumeCopy {
 }
 
 impl Entity for Standby {
+    const FACTS: Facts = Facts::Copies;
+
     fn visit_times(&mut self, visit: Visit<'_>) {
         if let Some(place) = &mut self.place {
             visit(&mut place.changed_at);
@@ -92,18 +84,5 @@ impl Entity for Standby {
         }
         self.sync.since.iter_mut().chain(&mut self.sync.promoted_at).for_each(&mut *visit);
         self.absent_since.iter_mut().chain(&mut self.halted_since).for_each(visit);
-    }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |standby| {
-            if let Some(OutOfSync::Unfit(fault)) = &mut standby.sync.reason {
-                forget_text(fault);
-            }
-            standby
-                .fault
-                .iter_mut()
-                .chain(&mut standby.auto_fault)
-                .chain(&mut standby.age_fault)
-                .for_each(keep_facts(Facts::Copies, level));
-        })
     }
 }

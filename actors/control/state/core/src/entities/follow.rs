@@ -1,11 +1,13 @@
-//! The timestamps and errors of a follow.
+//! The timestamps and digests of a follow.
 
-use crate::state_hash::{DigestSum, forget_text, keep_facts};
+use crate::state_hash::DigestSum;
 use crate::store::{Entity, Visit};
-use jaco_model::entity::{Follow, ImageFollow, Refusal};
+use jaco_model::entity::{Follow, ImageFollow};
 use jaco_model::error::Facts;
 
 impl Entity for Follow {
+    const FACTS: Facts = Facts::Refusal;
+
     fn visit_times(&mut self, visit: Visit<'_>) {
         self.outage.iter_mut().for_each(|outage| visit(&mut outage.since));
         self.hold.iter_mut().flat_map(|hold| &mut hold.behind_since).for_each(visit);
@@ -13,13 +15,10 @@ impl Entity for Follow {
 
     /// Leaves out the texts that the state machine writes, so that a version can reword them.
     fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |follow| {
-            follow.pause.iter_mut().for_each(String::clear);
-            follow.hold.iter_mut().for_each(|hold| hold.cause.clear());
-            if let Some(Refusal::Failed(fault)) = &mut follow.refusal {
-                keep_facts(Facts::Refusal, level)(fault);
-            }
-        })
+        let mut follow = self.clone();
+        follow.pause.iter_mut().for_each(String::clear);
+        follow.hold.iter_mut().for_each(|hold| hold.cause.clear());
+        DigestSum::of_entity(&follow, level)
     }
 }
 
@@ -35,12 +34,8 @@ impl Entity for ImageFollow {
     }
 
     fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |follow| {
-            follow.pause.iter_mut().for_each(String::clear);
-            for tag in follow.tags.values_mut() {
-                tag.skipped.iter_mut().for_each(|skipped| forget_text(&mut skipped.reason));
-                tag.update_failure.iter_mut().for_each(|failure| forget_text(&mut failure.fault));
-            }
-        })
+        let mut follow = self.clone();
+        follow.pause.iter_mut().for_each(String::clear);
+        DigestSum::of_entity(&follow, level)
     }
 }

@@ -115,8 +115,13 @@ impl Harness {
     pub(crate) fn apply_with_id(&mut self, id: u64, command: Command) -> Applied {
         self.clock += 1_000;
         let index = self.state.applied_index + 1;
-        let applied = jaco_state::apply(&mut self.state, index, &envelope(id, self.clock, command));
+        let before = self.state.clone();
+        let envelope = envelope(id, self.clock, command);
+        let applied = jaco_state::apply(&mut self.state, index, &envelope);
         self.state.check().expect("invariants hold after every command");
+        if before.feature_level() >= jaco_model::level::STORED_CODES {
+            crate::sentences::check_unhashed(&before, &envelope.command, &self.state);
+        }
         applied
     }
 }

@@ -20,6 +20,7 @@ mod resources;
 mod rotations;
 mod runs;
 mod script;
+mod sentences;
 mod snapshot;
 mod traffic;
 mod work_doc;

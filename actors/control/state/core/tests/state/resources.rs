@@ -88,8 +88,9 @@ pub(crate) fn with_one_of_each() -> Harness {
 fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
     let mut harness = with_one_of_each();
     let summaries = |harness: &Harness| {
-        ["shop", "blog"]
-            .map(|name| harness.state.current(&DeploymentName::from(name)).unwrap().summary.clone())
+        ["shop", "blog"].map(|name| {
+            harness.state.current(&DeploymentName::from(name)).unwrap().summary.to_string()
+        })
     };
     for (roll, expected) in [(false, "create"), (true, "change web"), (true, "change web")] {
         change(

@@ -47,7 +47,7 @@ pub fn view(state: &State, ca_digest: String, now: WallMs) -> RekeyView {
         data_key: progress(1, data_key),
         accounts,
         certificates,
-        warnings: rekey.warnings.clone(),
+        warnings: rekey.warnings.iter().map(ToString::to_string).collect(),
         steps: steps::list(state, now),
     }
 }

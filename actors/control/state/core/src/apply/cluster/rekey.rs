@@ -7,7 +7,7 @@ use crate::apply::access::token;
 use crate::apply::traffic::acme;
 use jaco_model::command::{NewKeys, Reply};
 use jaco_model::entity::{
-    AuditType, ClusterMeta, JoinToken, Keyring, Leaving, Rekey, RevokedToken, Token,
+    AuditType, ClusterMeta, JoinToken, Keyring, Leaving, Rekey, RekeyWarning, RevokedToken, Token,
 };
 use jaco_model::event::Event;
 use jaco_model::{Fault, Identity, Millis, NodeId};
@@ -112,7 +112,7 @@ pub(in crate::apply) fn on_rotation(tx: &mut Tx<'_>, keyring: &Keyring) {
     }
 }
 
-pub(in crate::apply) fn warn(tx: &mut Tx<'_>, warning: String) {
+pub(in crate::apply) fn warn(tx: &mut Tx<'_>, warning: RekeyWarning) {
     update(tx, |rekey| {
         if rekey.warnings.len() < WARNINGS_MAX {
             rekey.warnings.push(warning);

@@ -376,7 +376,5 @@ pub(super) fn record(state: &State, key: &GroupKey) -> Option<Standby> {
 
 pub(super) fn store(tx: &mut Tx<'_>, standby: Standby) {
     let deployment = standby.group.deployment.clone();
-    if tx.state.put(standby) {
-        tx.mark_changed(&deployment);
-    }
+    tx.put_worded(&deployment, standby);
 }

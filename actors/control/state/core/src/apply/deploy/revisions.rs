@@ -7,7 +7,8 @@ use crate::apply::jobs::{self, runs};
 use crate::apply::traffic::address;
 use crate::{Counter, DeletedDeployment, ServiceKey, State};
 use jaco_model::entity::{
-    Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
+    Deployment, Documents, ImagePin, Origin, RevisionChange, RevisionRecord, RevisionStatus,
+    RevisionSummary, Rollout, ScaleOverride,
 };
 use jaco_model::indexed::Derived;
 use jaco_model::spec::{DeploymentSpec, RouteSpec, ServiceMode};
@@ -39,7 +40,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
     let hashes = hashes(tx.state, &content.spec, &content.images);
     let mut record = RevisionRecord {
         number,
-        summary: summary(current.as_deref(), &content, &hashes),
+        summary: RevisionSummary::Changes(changes(current.as_deref(), &content, &hashes)),
         with_anonymous_volumes: anonymous_volumes::inherited(tx.state, &content.spec),
         file_times: tx.state.next_file_times(&content.spec, tx.now),
         commit: kept_commit(tx.state, &content),
@@ -268,43 +269,41 @@ fn running_revisions(state: &State, name: &DeploymentName) -> BTreeSet<Revision>
     state.instances_by_revision.range(all).map(|((_, revision), _)| *revision).collect()
 }
 
-/// Summarises the changes, as in `add db; change web; remove cache`.
-fn summary(
+/// Lists the differences between the current revision and the next one.
+fn changes(
     current: Option<&RevisionRecord>,
     content: &RevisionContent,
     hashes: &BTreeMap<ServiceName, String>,
-) -> String {
+) -> Vec<RevisionChange> {
     if let Some(from) = content.restored_from {
-        return format!("restore revision {from}");
+        return vec![RevisionChange::Restored(from)];
     }
-    let Some(current) = current else { return "create".to_owned() };
+    let Some(current) = current else { return vec![RevisionChange::Created] };
     let (old, new) = (&current.spec.services, &content.spec.services);
-    let names = |verb: &str, names: Vec<&ServiceName>| {
-        let names: Vec<&str> = names.into_iter().map(ServiceName::as_str).collect();
-        (!names.is_empty()).then(|| format!("{verb} {}", names.join(", ")))
+    let if_any = |names: Vec<&ServiceName>| {
+        (!names.is_empty()).then(|| Vec::from_iter(names.into_iter().cloned()))
     };
+    let added = new.keys().filter(|name| !old.contains_key(*name));
+    let removed = old.keys().filter(|name| !new.contains_key(*name));
     let both = || new.keys().filter(|name| old.contains_key(*name));
     let is_replaced = |name: &&ServiceName| current.hashes.get(*name) != hashes.get(*name);
     let is_adjusted = |name: &&ServiceName| !is_replaced(name) && old.get(*name) != new.get(*name);
-    let parts = [
-        names("add", new.keys().filter(|name| !old.contains_key(*name)).collect()),
-        names("change", both().filter(is_replaced).collect()),
-        names("change settings of", both().filter(is_adjusted).collect()),
-        names("remove", old.keys().filter(|name| !new.contains_key(*name)).collect()),
+    let changes = [
+        if_any(added.collect()).map(RevisionChange::Added),
+        if_any(both().filter(is_replaced).collect()).map(RevisionChange::Replaced),
+        if_any(both().filter(is_adjusted).collect()).map(RevisionChange::Adjusted),
+        if_any(removed.collect()).map(RevisionChange::Removed),
         maintenance_change(&current.spec, &content.spec),
     ];
-    let parts: Vec<String> = parts.into_iter().flatten().collect();
-    if parts.is_empty() {
-        return "no service changed".to_owned();
-    }
-    parts.join("; ")
+    changes.into_iter().flatten().collect()
 }
 
-fn maintenance_change(old: &DeploymentSpec, new: &DeploymentSpec) -> Option<String> {
+fn maintenance_change(old: &DeploymentSpec, new: &DeploymentSpec) -> Option<RevisionChange> {
     let has_maintenance =
         |spec: &DeploymentSpec| spec.routes.iter().any(RouteSpec::is_in_maintenance);
-    if has_maintenance(old) == has_maintenance(new) {
-        return None;
+    match (has_maintenance(old), has_maintenance(new)) {
+        (false, true) => Some(RevisionChange::MaintenanceBegun),
+        (true, false) => Some(RevisionChange::MaintenanceEnded),
+        _ => None,
     }
-    Some(if has_maintenance(new) { "begin maintenance" } else { "end maintenance" }.to_owned())
 }

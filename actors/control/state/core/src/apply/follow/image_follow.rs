@@ -251,7 +251,5 @@ fn update(tx: &mut Tx<'_>, name: &DeploymentName, change: impl FnOnce(&mut Image
     let Some(stored) = tx.state.image_follows.get(name) else { return };
     let mut follow = ImageFollow::clone(stored);
     change(&mut follow);
-    if tx.state.put(follow) {
-        tx.mark_changed(name);
-    }
+    tx.put_worded(name, follow);
 }

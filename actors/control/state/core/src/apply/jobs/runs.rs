@@ -97,9 +97,7 @@ fn check_room(tx: &Tx<'_>, key: &ServiceKey) -> Result<(), Fault> {
 fn store(tx: &mut Tx<'_>, run: Run) {
     events::run(tx, &run);
     let deployment = run.deployment.clone();
-    if tx.state.put(run) {
-        tx.mark_changed(&deployment);
-    }
+    tx.put_worded(&deployment, run);
 }
 
 /// Stops an active run. It ends once its process is gone, or at once if no node can report that.

@@ -7,15 +7,15 @@ use super::sentences;
 use crate::{LogErasure, RequestRecord};
 use jaco_model::command::Reply;
 use jaco_model::entity::{
-    ClusterEvent, Deployment, EventType, Incident, InstanceStatus, Node, Object, RevisionRecord,
-    SlotAddress, Standby, VolumeCopy,
+    ClusterEvent, Deployment, EventType, Incident, InstanceStatus, Node, Object, Rekey,
+    RevisionRecord, SlotAddress, Standby, VolumeCopy,
 };
-use jaco_model::level::FLOOR;
+use jaco_model::level::STORED_CODES;
 use std::any::Any;
 
 /// Returns an entity as `level` stores it, or `None` if that level has no such entity.
 pub(crate) fn as_stored<E: Any>(mut entity: E, level: u32) -> Option<E> {
-    if level >= FLOOR {
+    if level >= STORED_CODES {
         return Some(entity);
     }
     if level < first_level_of(&entity) {
@@ -55,7 +55,9 @@ fn reduce(entity: &mut dyn Any, level: u32) {
         unset_below(5, level, &mut revision.failure);
         unset_below(6, level, &mut revision.os_user);
         unset_below(6, level, &mut revision.file_times);
-        revision.summary = sentences::summary(&revision.summary, level);
+        sentences::word_summary(&mut revision.summary, level);
+    } else if let Some(rekey) = entity.downcast_mut::<Rekey>() {
+        rekey.warnings.iter_mut().for_each(sentences::word_warning);
     } else if let Some(request) = entity.downcast_mut::<RequestRecord>() {
         unset_below(6, level, &mut request.receipt);
     } else if let Some(object) = entity.downcast_mut::<Object>() {

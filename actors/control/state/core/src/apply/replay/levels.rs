@@ -105,9 +105,6 @@ pub(crate) const RETIRED_SERVICES: u32 = 8;
 /// The standby that a move leaves behind has an unknown age until its next refresh.
 pub(crate) const STANDBY_AGES: u32 = 8;
 
-/// The state hash has the details of stored errors by which the state decides.
-pub(crate) const TYPED_FAULTS: u32 = 8;
-
 /// A diverged copy records the times of the data that has replaced it.
 pub(crate) const WAL_TIMES: u32 = 8;
 

@@ -5,7 +5,7 @@ use crate::data::mounts::apply_file;
 use crate::feature_level::{at_level, raise_level};
 use crate::fixture::{self, START, add, apply_command, place, schedule, service};
 use jaco_model::command::Command;
-use jaco_model::entity::{EventType, InstanceState};
+use jaco_model::entity::{EventType, InstanceState, RevisionSummary};
 use jaco_model::spec::Maintenance;
 use jaco_model::{Millis, WallMs};
 
@@ -76,8 +76,11 @@ fn the_summary_of_a_revision_keeps_the_words_of_its_level() {
             spec.routes = jaco_fixtures::routes_to_ports("web", &[80]).into();
             spec.routes[0].options.maintenance = maintenance;
             harness.run(jaco_fixtures::apply(spec)).unwrap();
-            harness.state.current(&"shop".into()).unwrap().summary.clone()
+            harness.state.current(&"shop".into()).unwrap().summary.to_string()
         });
         assert_eq!(summaries[1..], expected, "level {level}");
+        raise_level(&mut harness, 10);
+        let kept = &harness.state.current(&"shop".into()).unwrap().summary;
+        assert_eq!(*kept, RevisionSummary::Text(expected[1].to_owned()), "level {level}");
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::feature_level::raise_level;
 use crate::hashing::{harness_with_errors, hash_after, with_errors};
+use crate::sentences::with_descriptions;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 
@@ -23,6 +24,18 @@ fn from_level_6_only_the_code_of_an_error_is_hashed() {
         assert_eq!(hash_after(&state, "requests", add_hint) == state.hash(), level == 6);
         let recode = (r#""code":"internal""#, r#""code":"conflict""#);
         assert_ne!(hash_after(&state, "instances", recode), state.hash(), "level {level}");
+    }
+}
+
+#[test]
+fn level_9_hashes_the_summary_of_a_revision_and_the_whole_outage_of_a_follow() {
+    let state = with_descriptions(9);
+    for (section, words) in [
+        ("revisions", "add new; change settings of web; remove old"),
+        ("revisions", "restore revision 1"),
+        ("follows", "not updated, because the backup of shop/web has failed"),
+    ] {
+        assert_ne!(hash_after(&state, section, (words, "alas")), state.hash(), "{words}");
     }
 }
 
@@ -48,7 +61,7 @@ fn hash_with_fault(level: u32, fault: Fault) -> [u8; 32] {
 #[test]
 fn from_level_8_the_details_by_which_the_state_decides_are_hashed() {
     let fault = |message: &str| Fault::new(ErrorCode::VolumeWaiting, message);
-    for level in [7, 8] {
+    for level in [7, 8, 10] {
         let hash = hash_with_fault(level, fault("gone").with_missing_volume("a"));
         let other_volume = fault("gone").with_missing_volume("b");
         assert_eq!(hash_with_fault(level, other_volume) == hash, level == 7);

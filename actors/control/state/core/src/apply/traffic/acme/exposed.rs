@@ -8,7 +8,9 @@ use crate::apply::Tx;
 use crate::apply::cluster::rekey;
 use jaco_model::Fault;
 use jaco_model::command::{KeyChangeOutcome, KeyChangeStep, RevocationProgress, RevocationStep};
-use jaco_model::entity::{AcmeAccount, AuditType, Certificate, ExposedCertificate, KeyChange};
+use jaco_model::entity::{
+    AcmeAccount, AuditType, Certificate, ExposedCertificate, KeyChange, RekeyWarning,
+};
 
 /// Drops the orders in progress, and marks all accounts and unexpired certificates.
 pub(in crate::apply) fn expose_keys(tx: &mut Tx<'_>) {
@@ -57,7 +59,7 @@ pub(super) fn change_key(
         {
             let KeyChangeOutcome::Changed { credentials } = outcome else {
                 tx.state.take::<AcmeAccount>(id);
-                rekey::warn(tx, describe_loss(&account.url, outcome));
+                rekey::warn(tx, warning_of_loss(account.url, outcome));
                 return Ok(());
             };
             account.key_change = change.is_next_key_exposed.then(KeyChange::default);
@@ -69,13 +71,12 @@ pub(super) fn change_key(
     Ok(())
 }
 
-fn describe_loss(url: &str, outcome: &KeyChangeOutcome) -> String {
-    let fate = if let KeyChangeOutcome::Lost { detail } = outcome {
-        format!("was given up, and somebody else may hold it ({detail})")
+fn warning_of_loss(url: String, outcome: &KeyChangeOutcome) -> RekeyWarning {
+    if let KeyChangeOutcome::Lost { detail } = outcome {
+        RekeyWarning::AccountLost { url, detail: detail.clone() }
     } else {
-        "was deactivated, because its CA cannot change keys".to_owned()
-    };
-    format!("the ACME account {url} {fate}; correct the CAA records that name it, if there are any")
+        RekeyWarning::AccountDeactivated { url }
+    }
 }
 
 pub(super) fn revoke(tx: &mut Tx<'_>, step: &RevocationStep) -> Result<(), Fault> {
@@ -95,10 +96,11 @@ pub(super) fn revoke(tx: &mut Tx<'_>, step: &RevocationStep) -> Result<(), Fault
             tx.audit(AuditType::CertificateRevoked, &facts);
         }
         RevocationProgress::Refused { detail } => {
-            let warning = format!(
-                "the old certificate of {domain} is valid until {not_after}, because its CA \
-                 refuses to revoke it ({detail})"
-            );
+            let warning = RekeyWarning::RevocationRefused {
+                domain: domain.clone(),
+                not_after,
+                detail: detail.clone(),
+            };
             rekey::warn(tx, warning);
         }
         RevocationProgress::Expired => {}
