@@ -83,9 +83,6 @@ fn cuts_of_every_shape_hit_what_they_name_and_heal() {
     lab.isolate("node-3").unwrap();
     reach(&lab, 9, &["1>2", "2>1"]);
     lab.heal().unwrap();
-    lab.partition(&[&["node-2"], &["node-1", "node-3"]]).unwrap();
-    reach(&lab, 9, &["1>3", "3>1"]);
-    lab.heal().unwrap();
 
     lab.traffic(&[7, 9]).cut("node-2", "node-3").unwrap();
     reach(&lab, 9, &["1>2", "1>3", "2>1", "3>1"]);
@@ -97,31 +94,8 @@ fn cuts_of_every_shape_hit_what_they_name_and_heal() {
     lab.heal().unwrap();
     reach(&lab, 9, &ALL);
 
-    for wrong in [
-        lab.cut("node-1", "node-1"),
-        lab.cut("node-1", "node-4"),
-        lab.partition(&[&["node-1"], &["node-2", "node-1"]]),
-        lab.traffic(&[]).lose("node-1", "node-2", 1001),
-    ] {
-        assert!(wrong.is_err());
-    }
-    lab.down().unwrap();
-}
-
-#[test]
-fn a_part_of_the_packets_is_lost() {
-    let lab = Lab::up(LabOptions::new("loss", 2)).unwrap();
-    let [first, second] = lab.hosts() else { panic!("two hosts") };
-    lab.traffic(&[]).lose("node-1", "node-2", 500).unwrap();
-    let before = refused_datagrams(second);
-    for _ in 0..60 {
-        send(first, second, 9);
-    }
-    let arrived = refused_datagrams(second) - before;
-    // Fewer than 10 or more than 50 of 60 happen once in ten million runs.
-    assert!((10..=50).contains(&arrived), "{arrived} of 60");
-    lab.heal().unwrap();
-    assert!(arrives(first, second, 9, ARRIVAL));
+    assert!(lab.cut("node-1", "node-1").is_err());
+    assert!(lab.cut("node-1", "node-4").is_err());
     lab.down().unwrap();
 }
 

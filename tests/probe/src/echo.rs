@@ -2,20 +2,18 @@
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
+use std::sync::PoisonError;
 use std::thread;
 
-use crate::serve::Counters;
+use crate::serve::Watched;
 use crate::watch::packet::path_of_payload;
 
 /// The largest UDP datagram.
 const DATAGRAM_BYTES_MAX: usize = 65_535;
 
-pub(crate) fn serve_tcp(listener: TcpListener, counters: Arc<Counters>) -> io::Result<()> {
+pub(crate) fn serve_tcp(listener: TcpListener) -> io::Result<()> {
     thread::Builder::new().name("tcp-echo".into()).spawn(move || {
         for stream in listener.incoming().flatten() {
-            counters.tcp_connections.fetch_add(1, Ordering::Relaxed);
             // If the thread cannot be spawned, the connection is closed, which the client notices.
             let _closed = thread::Builder::new().spawn(move || echo_stream(stream));
         }
@@ -35,16 +33,14 @@ fn echo_stream(mut stream: TcpStream) -> io::Result<()> {
     }
 }
 
-pub(crate) fn serve_udp(socket: UdpSocket, counters: Arc<Counters>) -> io::Result<()> {
+pub(crate) fn serve_udp(socket: UdpSocket, watched: Watched) -> io::Result<()> {
     thread::Builder::new().name("udp-echo".into()).spawn(move || {
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
         // Ignore receive errors: they report that one earlier peer's port was unreachable.
         loop {
             if let Ok((count, peer)) = socket.recv_from(&mut buffer) {
-                counters.udp_datagrams.fetch_add(1, Ordering::Relaxed);
                 if let Some(path) = path_of_payload(&buffer[..count]) {
-                    let mut watched =
-                        counters.watched.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut watched = watched.lock().unwrap_or_else(PoisonError::into_inner);
                     *watched.entry(path).or_insert(0) += 1;
                 }
                 let _lost = if buffer[..count].starts_with(b"who am I") {

@@ -14,7 +14,6 @@ use crate::http::response::Response;
 use crate::log_lines;
 use crate::serve::Shared;
 use crate::ws::handshake;
-use crate::ws::sha1::Sha1;
 
 /// The next action of the connection.
 #[derive(Debug)]
@@ -40,7 +39,7 @@ pub(crate) fn handle<R: BufRead>(
             clock::sleep_ms(ms);
             Outcome::Reply(Response::text(200, format!("waited {ms} ms\n")))
         }),
-        "/upload" if writing => return upload(request, shared),
+        "/upload" if writing => return upload(request),
         "/sse" => events(request),
         "/ws" => Ok(web_socket(request)),
         "/env" => environment(request),
@@ -52,7 +51,6 @@ pub(crate) fn handle<R: BufRead>(
             reply(200, "set\n")
         }
         "/ready" => ready(shared),
-        "/counters" => reply(200, counters(shared)),
         "/holes" => reply(200, holes(shared)),
         "/log" if writing => log(request),
         "/exit" if writing => exit(request),
@@ -96,21 +94,9 @@ fn headers<R: BufRead>(request: &Request<'_, R>) -> String {
     text
 }
 
-fn upload<R: BufRead>(request: &mut Request<'_, R>, shared: &Shared) -> io::Result<Outcome> {
-    let mut hash = Sha1::new();
-    let mut total = 0_u64;
-    let mut buffer = vec![0; 64 * 1024];
-    loop {
-        let count = request.body.read(&mut buffer)?;
-        if count == 0 {
-            break;
-        }
-        hash.update(&buffer[..count]);
-        total += count as u64;
-    }
-    shared.counters.upload_bytes.fetch_add(total, Ordering::Relaxed);
-    let text = format!("bytes: {total}\nsha1: {}\n", hash.hex());
-    Ok(Outcome::Reply(Response::text(200, text)))
+fn upload<R: BufRead>(request: &mut Request<'_, R>) -> io::Result<Outcome> {
+    let total = io::copy(&mut request.body, &mut io::sink())?;
+    Ok(Outcome::Reply(Response::text(200, format!("bytes: {total}\n"))))
 }
 
 fn events<R: BufRead>(request: &Request<'_, R>) -> RouteResult {
@@ -172,26 +158,11 @@ fn ready(shared: &Shared) -> RouteResult {
 }
 
 fn holes(shared: &Shared) -> String {
-    let watched = shared.counters.watched.lock().unwrap_or_else(PoisonError::into_inner);
+    let watched = shared.watched.lock().unwrap_or_else(PoisonError::into_inner);
     watched.iter().fold(String::new(), |mut text, (path, count)| {
         let _infallible = writeln!(text, "{path} {count}");
         text
     })
-}
-
-fn counters(shared: &Shared) -> String {
-    let counters = &shared.counters;
-    let mut text = String::new();
-    for (name, counter) in [
-        ("connections", &counters.connections),
-        ("requests", &counters.requests),
-        ("upload_bytes", &counters.upload_bytes),
-        ("tcp_connections", &counters.tcp_connections),
-        ("udp_datagrams", &counters.udp_datagrams),
-    ] {
-        let _infallible = writeln!(text, "{name}: {}", counter.load(Ordering::Relaxed));
-    }
-    text
 }
 
 fn log<R: BufRead>(request: &Request<'_, R>) -> RouteResult {

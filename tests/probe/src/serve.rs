@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{TcpListener, ToSocketAddrs, UdpSocket};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use crate::clock::Stopwatch;
@@ -13,24 +13,15 @@ use crate::identity::Identity;
 use crate::settings::Settings;
 use crate::signals;
 
-/// Traffic counters, which let tests check that a request reached this replica.
-#[derive(Debug, Default)]
-pub(crate) struct Counters {
-    pub(crate) connections: AtomicU64,
-    pub(crate) requests: AtomicU64,
-    pub(crate) upload_bytes: AtomicU64,
-    pub(crate) tcp_connections: AtomicU64,
-    pub(crate) udp_datagrams: AtomicU64,
-    /// Leak watch datagrams received, by path ID.
-    pub(crate) watched: Mutex<BTreeMap<u32, u64>>,
-}
+/// The number of the leak watch's datagrams that the UDP echo has received, by path ID.
+pub(crate) type Watched = Arc<Mutex<BTreeMap<u32, u64>>>;
 
 /// State shared by all connections.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) identity: Identity,
     pub(crate) settings: Settings,
-    pub(crate) counters: Arc<Counters>,
+    pub(crate) watched: Watched,
     pub(crate) healthy: AtomicBool,
     pub(crate) started: Stopwatch,
 }
@@ -38,15 +29,15 @@ pub(crate) struct Shared {
 /// Serves forever. Returns only if setup fails.
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     signals::handle(settings.on_signal).map_err(|error| format!("signals: {error}"))?;
-    let counters = Arc::new(Counters::default());
+    let watched = Watched::default();
     let http = match settings.http_address.as_deref() {
         Some(address) => TcpListener::bind((address, settings.http_port))
             .map_err(|error| format!("{address}: {error}"))?,
         None => on_any(settings.http_port, TcpListener::bind)?,
     };
     let http_port = http.local_addr().map_err(|error| error.to_string())?.port();
-    let tcp_port = start_tcp(settings, &counters)?;
-    let udp_port = start_udp(settings, &counters)?;
+    let tcp_port = start_tcp(settings)?;
+    let udp_port = start_udp(settings, &watched)?;
 
     let identity = Identity::read();
     println!(
@@ -59,7 +50,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     let shared = Arc::new(Shared {
         identity,
         settings: settings.clone(),
-        counters,
+        watched,
         healthy: AtomicBool::new(true),
         started: Stopwatch::now(),
     });
@@ -67,19 +58,19 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     Ok(())
 }
 
-fn start_tcp(settings: &Settings, counters: &Arc<Counters>) -> Result<Option<u16>, String> {
+fn start_tcp(settings: &Settings) -> Result<Option<u16>, String> {
     let Some(port) = settings.tcp_port else { return Ok(None) };
     let listener = on_any(port, TcpListener::bind)?;
     let bound = listener.local_addr().map_err(|error| error.to_string())?.port();
-    echo::serve_tcp(listener, Arc::clone(counters)).map_err(|error| error.to_string())?;
+    echo::serve_tcp(listener).map_err(|error| error.to_string())?;
     Ok(Some(bound))
 }
 
-fn start_udp(settings: &Settings, counters: &Arc<Counters>) -> Result<Option<u16>, String> {
+fn start_udp(settings: &Settings, watched: &Watched) -> Result<Option<u16>, String> {
     let Some(port) = settings.udp_port else { return Ok(None) };
     let socket = on_any(port, UdpSocket::bind)?;
     let bound = socket.local_addr().map_err(|error| error.to_string())?.port();
-    echo::serve_udp(socket, Arc::clone(counters)).map_err(|error| error.to_string())?;
+    echo::serve_udp(socket, Arc::clone(watched)).map_err(|error| error.to_string())?;
     Ok(Some(bound))
 }
 

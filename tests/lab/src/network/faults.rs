@@ -1,4 +1,4 @@
-//! Network fault injection between hosts: cuts, one-way cuts, partitions, packet loss and slow links.
+//! Network fault injection between hosts: cuts, one-way cuts, isolated hosts and slow links.
 //!
 //! Packets are dropped at the receiver before any other rule, so the sender gets no error. The
 //! rules live in a separate table in each host's namespace. Only [`Host::link_down`] drops traffic
@@ -9,7 +9,7 @@ use std::fmt::Write;
 use std::fs;
 use std::process::Command;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 
 use crate::hosts::host::{Host, enter};
 use crate::lab::Lab;
@@ -45,38 +45,6 @@ impl Traffic<'_> {
 
     /// Drops traffic from `from` to `to` only.
     pub fn cut_one_way(&self, from: &str, to: &str) -> Result<()> {
-        self.add_rule(from, to, "drop")
-    }
-
-    /// Randomly drops `permille` of 1000 packets from `from` to `to`.
-    pub fn lose(&self, from: &str, to: &str, permille: u16) -> Result<()> {
-        ensure!(permille <= 1000, "{permille} of a thousand packets");
-        self.add_rule(from, to, &format!("numgen random mod 1000 < {permille} drop"))
-    }
-
-    /// Cuts a host off from all others.
-    pub fn isolate(&self, host: &str) -> Result<()> {
-        let others: Vec<&str> =
-            self.lab.hosts().iter().map(Host::name).filter(|name| *name != host).collect();
-        self.partition(&[&[host], &others])
-    }
-
-    /// Drops traffic between disjoint groups. Hosts in no group are unaffected.
-    pub fn partition(&self, groups: &[&[&str]]) -> Result<()> {
-        let names: Vec<&str> = groups.iter().copied().flatten().copied().collect();
-        let distinct: BTreeSet<&str> = names.iter().copied().collect();
-        ensure!(distinct.len() == names.len(), "a host is named twice: {}", names.join(" "));
-        for (index, group) in groups.iter().enumerate() {
-            for other in groups.iter().skip(index + 1) {
-                for a in *group {
-                    other.iter().try_for_each(|b| self.cut(a, b))?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn add_rule(&self, from: &str, to: &str, verdict: &str) -> Result<()> {
         if from == to {
             bail!("cannot cut {from} off from itself");
         }
@@ -86,7 +54,7 @@ impl Traffic<'_> {
             let source = from.address();
             writeln!(
                 rules,
-                "add rule netdev jaco_lab_faults arrive ip saddr {source} {ports} {verdict}"
+                "add rule netdev jaco_lab_faults arrive ip saddr {source} {ports} drop"
             )?;
         }
         run_with_input(enter(&to.layout, "nft").args(["-f", "-"]), &rules)
@@ -124,12 +92,8 @@ impl Lab {
 
     /// Cuts a host off from all others. The machine can still reach it.
     pub fn isolate(&self, host: &str) -> Result<()> {
-        self.traffic(&[]).isolate(host)
-    }
-
-    /// Drops all traffic between hosts of different groups.
-    pub fn partition(&self, groups: &[&[&str]]) -> Result<()> {
-        self.traffic(&[]).partition(groups)
+        let mut others = self.hosts().iter().map(Host::name).filter(|name| *name != host);
+        others.try_for_each(|other| self.cut(host, other))
     }
 
     /// Removes all network faults and brings all links up. An error on one host does not stop the

@@ -4,7 +4,6 @@ use std::io::{self, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread;
 
 use super::request::Request;
@@ -20,7 +19,6 @@ const DRAIN_BYTES_MAX: u64 = 1024 * 1024;
 /// Accepts connections forever, with one thread for each.
 pub(crate) fn serve(listener: &TcpListener, shared: &Arc<Shared>) {
     for stream in listener.incoming().flatten() {
-        shared.counters.connections.fetch_add(1, Ordering::Relaxed);
         let shared = Arc::clone(shared);
         // If the thread cannot be spawned, the connection is closed, which the client notices.
         let _closed = thread::Builder::new().spawn(move || serve_connection(&stream, &shared));
@@ -50,7 +48,6 @@ fn serve_request(
     shared: &Shared,
 ) -> io::Result<bool> {
     let Some(mut request) = Request::read(reader)? else { return Ok(false) };
-    shared.counters.requests.fetch_add(1, Ordering::Relaxed);
     if request.expects_continue {
         writer.write_all(format!("{}\r\n", status_line(100)).as_bytes())?;
     }

@@ -1,7 +1,6 @@
 //! The opening handshake.
 
-use super::base64;
-use super::sha1::Sha1;
+use super::{base64, sha1};
 use crate::http::head::Head;
 use crate::http::response::status_line;
 
@@ -17,10 +16,7 @@ pub(crate) fn accept(head: &Head) -> Option<String> {
         return None;
     }
     let key = head.header("sec-websocket-key")?;
-    let mut hash = Sha1::new();
-    hash.update(key.as_bytes());
-    hash.update(GUID.as_bytes());
-    Some(base64::encode(&hash.finish()))
+    Some(base64::encode(&sha1::digest(format!("{key}{GUID}").as_bytes())))
 }
 
 /// The server's half of the handshake.

@@ -4,7 +4,7 @@ pub(crate) mod base64;
 pub(crate) mod client;
 mod frame;
 pub(crate) mod handshake;
-pub(crate) mod sha1;
+mod sha1;
 
 use std::io::{self, Read, Write};
 

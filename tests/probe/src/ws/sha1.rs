@@ -1,64 +1,19 @@
 //! SHA-1 (FIPS 180-4), required by the WebSocket handshake. Not for security.
 
-use std::fmt::Write as _;
-
 const BLOCK_BYTES: usize = 64;
 
-/// A running hash.
-#[derive(Debug, Clone)]
-pub(crate) struct Sha1 {
-    state: [u32; 5],
-    block: [u8; BLOCK_BYTES],
-    used: usize,
-    total_bytes: u64,
-}
+const INITIAL_STATE: [u32; 5] = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476, 0xc3d2_e1f0];
 
-impl Sha1 {
-    pub(crate) fn new() -> Self {
-        Self {
-            state: [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476, 0xc3d2_e1f0],
-            block: [0; BLOCK_BYTES],
-            used: 0,
-            total_bytes: 0,
-        }
+pub(super) fn digest(message: &[u8]) -> Vec<u8> {
+    let mut padded = [message, &[0x80]].concat();
+    while padded.len() % BLOCK_BYTES != BLOCK_BYTES - 8 {
+        padded.push(0);
     }
-
-    pub(crate) fn update(&mut self, mut bytes: &[u8]) {
-        self.total_bytes += bytes.len() as u64;
-        while !bytes.is_empty() {
-            let count = bytes.len().min(BLOCK_BYTES - self.used);
-            let (now, later) = bytes.split_at(count);
-            self.block[self.used..self.used + count].copy_from_slice(now);
-            self.used += count;
-            bytes = later;
-            if self.used == BLOCK_BYTES {
-                self.state = compress(self.state, &self.block);
-                self.used = 0;
-            }
-        }
-    }
-
-    pub(crate) fn finish(mut self) -> [u8; 20] {
-        let bits = self.total_bytes * 8;
-        self.update(&[0x80]);
-        while self.used != BLOCK_BYTES - 8 {
-            self.update(&[0]);
-        }
-        self.update(&bits.to_be_bytes());
-        let mut digest = [0; 20];
-        for (bytes, word) in digest.chunks_mut(4).zip(self.state) {
-            bytes.copy_from_slice(&word.to_be_bytes());
-        }
-        digest
-    }
-
-    /// The digest in lower-case hexadecimal, as `sha1sum` prints it.
-    pub(crate) fn hex(self) -> String {
-        self.finish().iter().fold(String::new(), |mut text, byte| {
-            let _infallible = write!(text, "{byte:02x}");
-            text
-        })
-    }
+    let bits = message.len() as u64 * 8;
+    padded.extend(bits.to_be_bytes());
+    let (blocks, _) = padded.as_chunks::<BLOCK_BYTES>();
+    let state = blocks.iter().fold(INITIAL_STATE, compress);
+    state.into_iter().flat_map(u32::to_be_bytes).collect()
 }
 
 fn compress(state: [u32; 5], block: &[u8; BLOCK_BYTES]) -> [u32; 5] {
@@ -99,28 +54,13 @@ fn compress(state: [u32; 5], block: &[u8; BLOCK_BYTES]) -> [u32; 5] {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn hex(bytes: &[u8]) -> String {
-        let mut hash = Sha1::new();
-        hash.update(bytes);
-        hash.hex()
-    }
+    use crate::ws::base64;
 
     #[test]
     fn the_known_vectors_hold() {
-        assert_eq!(hex(b""), "da39a3ee5e6b4b0d3255bfef95601890afd80709");
-        assert_eq!(hex(b"abc"), "a9993e364706816aba3e25717850c26c9cd0d89d");
-        assert_eq!(hex(&[b'a'; 1_000_000]), "34aa973cd4c4daa4f61eeb2bdbad27316534016f");
-    }
-
-    #[test]
-    fn updates_may_be_cut_anywhere() {
-        let text = [b'x'; 150];
-        for cut in 0..=text.len() {
-            let mut hash = Sha1::new();
-            hash.update(&text[..cut]);
-            hash.update(&text[cut..]);
-            assert_eq!(hash.hex(), hex(&text));
-        }
+        let in_base64 = |message: &str| base64::encode(&digest(message.as_bytes()));
+        assert_eq!(in_base64(""), "2jmj7l5rSw0yVb/vlWAYkK/YBwk=");
+        assert_eq!(in_base64("abc"), "qZk+NkcGgWq6PiVxeFDCbJzQ2J0=");
+        assert_eq!(in_base64(&"a".repeat(1_000_000)), "NKqXPNTE2qT2Husr260nMWU0AW8=");
     }
 }
