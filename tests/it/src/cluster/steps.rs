@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use jaco_lab::SmallDisk;
 use serde_json::{Value, json};
 
 use crate::{Node, Stack, jaco_binary, list};
@@ -57,6 +58,27 @@ impl Node {
         let file = self.host().data_dir().join("jacod.yaml");
         fs::write(&file, settings)?;
         self.daemon().restart_with(&[("JACO_CONFIG", &file.to_string_lossy())])
+    }
+
+    /// Restarts the daemon with an empty data directory on a disk of this size.
+    pub fn restart_on_small_disk(&mut self, bytes: u64) -> Result<SmallDisk> {
+        self.daemon().kill()?;
+        fs::remove_dir_all(self.daemon_dir())?;
+        let disk = self.host().small_disk(bytes)?;
+        self.daemon().start_again()?;
+        Ok(disk)
+    }
+
+    /// Returns the directory in `/proc` of a container's main process.
+    pub fn process_directory(&self, container: &str) -> Result<PathBuf> {
+        let inspected = self.engine().inspect(container)?;
+        Ok(format!("/proc/{}", inspected["State"]["Pid"]).into())
+    }
+
+    /// Returns the files of a running container, as the machine sees them.
+    pub fn root_of(&self, deployment: &str, service: &str) -> Result<PathBuf> {
+        let container = self.container(deployment, service)?;
+        Ok(self.process_directory(&container.id)?.join("root"))
     }
 
     /// Returns the files of a volume, as the machine sees them.

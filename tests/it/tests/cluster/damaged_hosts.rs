@@ -83,10 +83,7 @@ fn without_anything(c: &mut Cluster, wiped: usize) -> Result<()> {
     let hint = error["details"]["hint"].as_str().unwrap_or_default();
     ensure!(hint.contains(&format!("jaco node remove --force {name}")), "{error:#}");
 
-    until_true("the loss to be known", TIMEOUT, || {
-        let view = c.node(other).view()?;
-        Ok(row_of(&view, &name)["status"] == "down")
-    })?;
+    c.await_down(wiped, other)?;
     c.node(other).ok(&["node", "remove", "--force", &name])?;
     // The rejected join did not consume the token.
     c.join_with(wiped, other, &token)?.exits(0)?;
@@ -172,10 +169,7 @@ const FULL: Duration = Duration::from_secs(4);
 #[test]
 fn a_full_disk_stops_one_member_and_no_write() -> Result<()> {
     with_cluster("full", 3, 2, |c| {
-        c.node_mut(2).daemon().kill()?;
-        fs::remove_dir_all(c.node(2).daemon_dir())?;
-        let disk = c.node(2).host().small_disk(64 << 20)?;
-        c.node_mut(2).daemon().start_again()?;
+        let disk = c.node_mut(2).restart_on_small_disk(64 << 20)?;
         c.join(2, 0)?;
         c.healthy(&ALL)?;
         let (writes, ()) = with_writers(&c.sockets(), 2, 1, || {

@@ -9,11 +9,7 @@ use jaco_it::cluster::node_identity;
 use jaco_it::{
     Cluster, ReplicaWatch, Run, checked, checked_by_node, list, pause, row_of, with_cluster,
 };
-use jaco_lab::until_true;
 use serde_json::{Value, json};
-
-/// Timeout for a lost node to be marked down.
-const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Repetitions of the race for one token.
 const RACES: usize = 3;
@@ -171,10 +167,7 @@ fn a_dead_one_is_removed_by_force(c: &mut Cluster, holder: usize) -> Result<()> 
     let stays: Vec<usize> = (0..3).filter(|node| *node != dead).collect();
     let name = c.node(dead).name().to_owned();
     c.node_mut(dead).daemon().kill()?;
-    until_true("the loss to be known", TIMEOUT, || {
-        let view = c.node(stays[0]).view().unwrap_or_default();
-        Ok(row_of(&view, &name)["status"] == "down")
-    })?;
+    c.await_down(dead, stays[0])?;
     // Removing the other live node would lose the quorum.
     let other = c.node(stays[1]).name();
     let error = c.node(stays[0]).fails(1, &["node", "remove", "--force", other])?;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::deploy::image_builds::publish;
 use jaco_it::{
-    Cluster, Node, Run, Stack, import_client, pause, probe, row_of, served_stack, with_cluster,
-    with_node, without_failed_requests,
+    Cluster, Node, Run, Stack, import_client, pause, probe, served_stack, with_cluster, with_node,
+    without_failed_requests,
 };
 use jaco_lab::{FdStore, Server, until, until_true};
 use serde_json::{Value, json};
@@ -176,10 +176,7 @@ fn the_new_cores_work(c: &mut Cluster) -> Result<()> {
         Ok(by_name.and(c.node(2).get("http://127.0.0.1:8001/")).ok())
     })?;
     c.node_mut(2).daemon().kill()?;
-    until_true("the node to be declared down", TIMEOUT, || {
-        let view = c.node(0).view()?;
-        Ok(row_of(&view, c.node(2).name())["status"] == "down")
-    })
+    c.await_down(2, 0)
 }
 
 fn children(node: &Node) -> Result<Vec<Value>> {

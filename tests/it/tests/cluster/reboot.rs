@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::network_matrix::{Matrix, echo};
 use jaco_it::traffic::startup_watch::StartupWatch;
-use jaco_it::{ALL, pause, row_of, with_cluster};
+use jaco_it::{ALL, pause, with_cluster};
 use jaco_lab::until_true;
 use serde_json::json;
 
@@ -79,9 +79,7 @@ fn replaced(m: &mut Matrix<'_>) -> Result<()> {
     let c = &mut *m.cluster;
     let name = c.node(2).name().to_owned();
     c.lab().isolate(&name)?;
-    until_true("the loss to be known", TIMEOUT, || {
-        Ok(row_of(&c.node(0).view()?, &name)["status"] == "down")
-    })?;
+    c.await_down(2, 0)?;
     c.node(0).ok(&["node", "remove", "--force", &name])?;
     for deployment in ["alpha", "beta"] {
         c.node(0).ok(&["wait", deployment, "--timeout", "60s"])?;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{ALL, Cluster, Container, Stack, list, pause, probe, resident, row_of, with_cluster};
+use jaco_it::{ALL, Cluster, Stack, list, pause, probe, resident, row_of, with_cluster};
 use jaco_lab::until_true;
 use serde_json::{Value, json};
 
@@ -96,11 +96,6 @@ fn what_was_written_through_a_follower_is_seen_there(c: &Cluster) -> Result<()> 
     Ok(())
 }
 
-/// Returns the deployment's containers and their start times.
-fn started(c: &Cluster) -> Result<Vec<(usize, Container, Value)>> {
-    c.start_times("shop")
-}
-
 fn replicas_of_a_lost_node_are_reported_lost(c: &mut Cluster) -> Result<()> {
     c.healthy(&ALL)?;
     c.node_mut(2).daemon().kill()?;
@@ -119,7 +114,7 @@ fn replicas_of_a_lost_node_are_reported_lost(c: &mut Cluster) -> Result<()> {
 }
 
 fn a_leader_that_is_lost_is_replaced_and_comes_back(c: &mut Cluster) -> Result<()> {
-    let before = started(c)?;
+    let before = c.start_times("shop")?;
     for is_planned in [false, true, false] {
         let leader = c.healthy(&ALL)?;
         let rest: Vec<usize> = ALL.into_iter().filter(|node| *node != leader).collect();
@@ -138,7 +133,7 @@ fn a_leader_that_is_lost_is_replaced_and_comes_back(c: &mut Cluster) -> Result<(
         c.node(rest[0]).ok(&["apply", &stack.path(), "--detach"])?;
         let next = c.leader(&rest)?;
         ensure!(next != leader);
-        ensure!(started(c)? == before, "containers were touched");
+        ensure!(c.start_times("shop")? == before, "containers were touched");
         c.node_mut(leader).daemon().start_again()?;
         c.node(leader).wait_until_ready()?;
         let seen = c.node(leader).ok(&["status", &note, "--consistent"])?;
@@ -147,7 +142,7 @@ fn a_leader_that_is_lost_is_replaced_and_comes_back(c: &mut Cluster) -> Result<(
     replicas_of_a_lost_node_are_reported_lost(c)?;
     c.healthy(&ALL)?;
     c.node(0).ok(&["wait", "shop", "--timeout", "30s"])?;
-    ensure!(started(c)? == before, "containers were touched");
+    ensure!(c.start_times("shop")? == before, "containers were touched");
     // An idle cluster writes no log entries.
     until_true("an index that stays", TIMEOUT, || {
         let index = c.node(0).raft_index()?;

@@ -206,8 +206,7 @@ fn a_device_is_in_the_project_and_can_be_corrected(c: &Cluster) -> Result<()> {
     fs::set_permissions(stack.dir(), fs::Permissions::from_mode(0o755))?;
     ["store", "other"].iter().try_for_each(|name| fs::create_dir(stack.dir().join(name)))?;
     let mut wrong = compose("/srv/nowhere");
-    wrong["services"]["app"]["deploy"]["placement"] =
-        json!({ "constraints": [format!("node.hostname == {}", node.name())] });
+    wrong["services"]["app"]["deploy"]["placement"] = node.placement();
     stack.write(wrong)?;
     node.ok(&["apply", &stack.path(), "--detach"])?;
     until_true("the mount to fail", TIMEOUT, || {
@@ -227,14 +226,7 @@ fn a_device_is_in_the_project_and_can_be_corrected(c: &Cluster) -> Result<()> {
 }
 
 fn owners_are_shifted_on_a_remapped_engine(c: &Cluster) -> Result<()> {
-    let host = c.node(1).host();
-    let ranges = host.run_dir().join("subid");
-    fs::write(&ranges, "daemon:200000:65536\n")?;
-    for file in ["/etc/subuid", "/etc/subgid"] {
-        // The mount is visible only on this host.
-        output(host.command("mount").arg("--bind").arg(&ranges).arg(file))?;
-    }
-    host.configure_engine(&json!({ "userns-remap": "daemon" }))?;
+    c.node(1).host().remap_users()?;
     import_stock_images(c)?;
     let secret = json!({ "source": "token", "uid": "70", "gid": "71", "mode": "0400" });
     let app = json!({

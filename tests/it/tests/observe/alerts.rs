@@ -108,10 +108,10 @@ fn channels_are_tested(c: &Cluster, r: &Receivers) -> Result<()> {
 }
 
 fn an_error_stays_text(c: &Cluster, r: &Receivers, leader: usize) -> Result<()> {
-    let elsewhere = format!("node.hostname == {}", c.node((leader + 1) % 3).name());
+    let elsewhere = c.node((leader + 1) % 3).placement();
     let web = probe(json!({
         "entrypoint": [SCRIPT],
-        "deploy": { "placement": { "constraints": [elsewhere] } },
+        "deploy": { "placement": elsewhere },
     }));
     let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
     c.node(leader).ok(&["apply", "--detach", &stack.path()])?;

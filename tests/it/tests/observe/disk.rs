@@ -78,10 +78,7 @@ fn the_disk_view_has_the_containerd_store_and_the_copies_of_volumes() -> Result<
 #[test]
 fn a_short_disk_loses_removed_images_before_kept_logs() -> Result<()> {
     with_cluster("disk-order", 1, 0, |c| {
-        c.node_mut(0).daemon().kill()?;
-        fs::remove_dir_all(c.node(0).daemon_dir())?;
-        let disk = c.node(0).host().small_disk(1_400 * MB)?;
-        c.node_mut(0).daemon().start_again()?;
+        let disk = c.node_mut(0).restart_on_small_disk(1_400 * MB)?;
         let node = c.node(0);
         node.init("prod")?;
         c.healthy(&[0])?;
@@ -129,10 +126,10 @@ fn compose() -> Value {
 /// Gives `shop` 80 MB in its own layer, 40 MB in its volume and 20 MB of log, beside an unused image.
 fn fill_shop(node: &Node) -> Result<()> {
     node.deploy("shop", compose())?;
-    let root = format!("{}/root", process_of_shop(node)?);
-    fs::write(format!("{root}/cache"), noise(80)?)?;
-    fs::write(format!("{root}/data/uploads"), noise(40)?)?;
-    fs::write(format!("{root}/anonymous/marker"), "kept")?;
+    let root = node.root_of("shop", "web")?;
+    fs::write(root.join("cache"), noise(80)?)?;
+    fs::write(root.join("data/uploads"), noise(40)?)?;
+    fs::write(root.join("anonymous/marker"), "kept")?;
     print(node, 20)?;
     import_unused_image(node, 5)
 }
@@ -143,16 +140,12 @@ fn import_unused_image(node: &Node, megabytes: u64) -> Result<()> {
     node.host().import_probe(&file, "unused:1")
 }
 
-fn process_of_shop(node: &Node) -> Result<String> {
-    let container = node.container("shop", "web")?;
-    Ok(format!("/proc/{}", node.engine().inspect(&container.id)?["State"]["Pid"]))
-}
-
 /// Writes random letters to the log of `shop`.
 fn print(node: &Node, megabytes: u64) -> Result<()> {
     let mut text = Vec::from_iter(noise(megabytes)?.iter().map(|byte| b'a' + byte % 26));
     text.iter_mut().skip(9_999).step_by(10_000).for_each(|byte| *byte = b'\n');
-    Ok(fs::write(format!("{}/fd/1", process_of_shop(node)?), text)?)
+    let process = node.process_directory(&node.container("shop", "web")?.id)?;
+    Ok(fs::write(process.join("fd/1"), text)?)
 }
 
 fn noise(megabytes: u64) -> Result<Vec<u8>> {
@@ -249,7 +242,7 @@ fn on_a_full_disk(node: &Node, disk: &SmallDisk) -> Result<()> {
     until_true("a new container", TIMEOUT, || {
         Ok(node.containers("shop")?.iter().any(|container| container.state == "running"))
     })?;
-    let marker = format!("{}/root/anonymous/marker", process_of_shop(node)?);
+    let marker = node.root_of("shop", "web")?.join("anonymous/marker");
     fs::read(marker).context("the new container has another anonymous volume")?;
     has_size(&measure(node)?, "volume", "jaco_shop_data", 40)
 }

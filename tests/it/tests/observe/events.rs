@@ -1,6 +1,5 @@
 //! A night on a single host without an alert channel, and what `jaco events` says of it afterwards.
 
-use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
@@ -15,10 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 fn the_events_of_a_night_have_their_times() -> Result<()> {
     with_cluster("night", 1, 0, |c| {
         let node = c.node_mut(0);
-        node.daemon().kill()?;
-        fs::remove_dir_all(node.daemon_dir())?;
-        let disk = node.host().small_disk(64 << 20)?;
-        node.daemon().start_again()?;
+        let disk = node.restart_on_small_disk(64 << 20)?;
         node.init("night")?;
 
         let web = json!({

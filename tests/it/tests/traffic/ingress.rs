@@ -2,12 +2,13 @@
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Load, Node, Requests, Run, Stack, pause, probe, with_cluster, with_node};
+use jaco_it::{
+    Cluster, Load, Node, Requests, Run, Stack, pause, probe, self_signed, with_cluster, with_node,
+};
 use jaco_lab::{until, until_true};
 use serde_json::{Value, json};
 
@@ -180,7 +181,8 @@ fn a_custom_certificate_is_served_on_every_node(c: &Cluster) -> Result<()> {
         "secrets": { "own-cert": { "file": "./own.pem" } },
     });
     let stack = Stack::new("vault", compose)?;
-    self_signed(stack.dir(), "vault.test")?;
+    let pem = self_signed(stack.dir(), "own", "vault.test")?;
+    std::fs::write(stack.dir().join("own.pem"), pem)?;
     c.node(0).apply(&stack)?;
     let trust = stack.dir().join("own.crt").display().to_string();
     for node in c.nodes() {
@@ -198,11 +200,6 @@ fn a_custom_certificate_is_served_on_every_node(c: &Cluster) -> Result<()> {
     let shown = c.node(1).json(&["get", "deployment", "vault"])?;
     ensure!(!shown.stdout.contains("PRIVATE KEY"), "the key is shown");
     Ok(())
-}
-
-/// Writes `own.crt`, and `own.pem` with the certificate followed by its key.
-fn self_signed(dir: &Path, name: &str) -> Result<()> {
-    Ok(std::fs::write(dir.join("own.pem"), jaco_it::self_signed(dir, "own", name)?)?)
 }
 
 #[test]

@@ -173,6 +173,17 @@ impl Host {
         self.restart_engine()
     }
 
+    /// Restarts the engine with `userns-remap` as its only setting.
+    pub fn remap_users(&self) -> Result<()> {
+        let ranges = self.run_dir().join("subid");
+        std::fs::write(&ranges, "daemon:200000:65536\n")?;
+        for file in ["/etc/subuid", "/etc/subgid"] {
+            // The mount is visible only on this host.
+            output(self.command("mount").arg("--bind").arg(&ranges).arg(file))?;
+        }
+        self.configure_engine(&serde_json::json!({ "userns-remap": "daemon" }))
+    }
+
     /// The engine's address, for `DOCKER_HOST`.
     #[must_use]
     pub fn docker_host(&self) -> String {

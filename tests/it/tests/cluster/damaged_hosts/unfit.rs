@@ -1,6 +1,5 @@
 //! Hosts that answer their peers but cannot do their work are seen, avoided, and taken back.
 
-use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -25,10 +24,7 @@ const WELL: usize = 2;
 #[test]
 fn an_unfit_host_is_named_gets_no_work_and_returns() -> Result<()> {
     with_cluster("unfit", 3, 0, |c| {
-        c.node_mut(SMALL).daemon().kill()?;
-        fs::remove_dir_all(c.node(SMALL).daemon_dir())?;
-        let disk = c.node(SMALL).host().small_disk(64 << 20)?;
-        c.node_mut(SMALL).daemon().start_again()?;
+        let disk = c.node_mut(SMALL).restart_on_small_disk(64 << 20)?;
         c.node(SMALL).init("prod")?;
         c.join(FLUSHED, SMALL)?;
         c.join(WELL, SMALL)?;
@@ -112,10 +108,9 @@ fn after_nft_flush(c: &Cluster) -> Result<()> {
 /// Replaces every replica, and waits for the end of the rollout.
 fn deploy(c: &Cluster, version: u32) -> Result<()> {
     let environment = json!({ "VERSION": version.to_string() });
-    let constraint = format!("node.hostname=={}", c.node(FLUSHED).name());
     let front = probe(json!({
         "environment": environment,
-        "deploy": { "placement": { "constraints": [constraint] } },
+        "deploy": { "placement": c.node(FLUSHED).placement() },
         "x-jaco": { "routes": [{ "domain": DOMAIN, "port": 8080, "tls": "off" }] },
     }));
     let web = probe(json!({ "environment": environment, "deploy": { "replicas": 3 } }));

@@ -4,9 +4,8 @@
 
 use anyhow::{Context, Result};
 use jaco_it::{Cluster, Stack, with_cluster};
-use jaco_lab::{Host, ImageFiles, output};
+use jaco_lab::ImageFiles;
 use serde_json::{Value, json};
-use std::fs;
 
 /// The user of an image, and the target of its link `/var/run`.
 #[derive(Clone, Copy)]
@@ -32,7 +31,7 @@ exec $as postgres -k /var/run/postgresql
 fn the_wal_receiver_reaches_each_version_in_the_layouts_of_the_official_images() -> Result<()> {
     with_cluster("layouts", 1, 1, |c| {
         let node = c.node(0);
-        remap_users(node.host())?;
+        node.host().remap_users()?;
         node.add_target_in("local", node, &node.host().data_dir().join("target"))?;
         for (version, base, keys) in [
             (13, DEBIAN, json!({})),
@@ -49,16 +48,6 @@ fn the_wal_receiver_reaches_each_version_in_the_layouts_of_the_official_images()
         }
         Ok(())
     })
-}
-
-fn remap_users(host: &Host) -> Result<()> {
-    let ranges = host.run_dir().join("subid");
-    fs::write(&ranges, "daemon:200000:65536\n")?;
-    for file in ["/etc/subuid", "/etc/subgid"] {
-        // The mount is visible only on this host.
-        output(host.command("mount").arg("--bind").arg(&ranges).arg(file))?;
-    }
-    host.configure_engine(&json!({ "userns-remap": "daemon" }))
 }
 
 /// Returns the volume and the data directory.

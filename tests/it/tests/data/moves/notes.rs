@@ -76,6 +76,5 @@ fn root_of_app(node: &Node) -> Result<PathBuf> {
     let containers = node.containers("notes")?;
     let app =
         containers.iter().find(|container| container.service == "app" && container.is_ready());
-    let app = node.engine().inspect(&app.context("the service does not run")?.id)?;
-    Ok(format!("/proc/{}/root", app["State"]["Pid"]).into())
+    Ok(node.process_directory(&app.context("the service does not run")?.id)?.join("root"))
 }

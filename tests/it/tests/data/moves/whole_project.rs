@@ -76,7 +76,5 @@ fn containers_with_notes(c: &Cluster, node: usize) -> Result<BTreeSet<String>> {
 }
 
 fn note(c: &Cluster, node: usize, service: &str) -> Result<PathBuf> {
-    let container = c.node(node).container("shop", service)?;
-    let details = c.node(node).engine().inspect(&container.id)?;
-    Ok(format!("/proc/{}/root/data/note", details["State"]["Pid"]).into())
+    Ok(c.node(node).root_of("shop", service)?.join("data/note"))
 }

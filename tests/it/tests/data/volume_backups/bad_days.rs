@@ -76,8 +76,7 @@ impl Shop {
         let plan = node.ok(&["plan", &shop.stack.path()])?;
         ensure!(plan["without_backup"] == json!([["web"]]), "{plan:#}");
         node.apply(&shop.stack)?;
-        let volume = node.engine().get("/volumes/jaco_shop_data")?;
-        shop.data = node.host().path(volume["Mountpoint"].as_str().context("no mount point")?);
+        shop.data = node.volume_directory("jaco_shop_data")?;
         fs::write(shop.data.join("orders"), vec![1; 100_000])?;
 
         let url = format!("dir://{}{}", store.name(), shop.target);
@@ -97,7 +96,7 @@ impl Shop {
         let web = checked(json!({
             "volumes": ["data:/data"],
             "healthcheck": { "interval": "30s", "retries": 1, "start_period": "1s" },
-            "deploy": { "placement": { "constraints": [format!("node.hostname == {}", node.name())] } },
+            "deploy": { "placement": node.placement() },
             "x-jaco": options,
         }));
         self.stack.write(json!({ "services": { "web": web }, "volumes": { "data": {} } }))

@@ -91,8 +91,7 @@ fn in_place(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     ensure!(retired.len() == 1 && retired[0]["copy"] == 0, "{retired:#?}");
 
     let engine = c.node(home(c)?).engine();
-    let old = engine.get("/volumes/jaco_shop_data")?["Mountpoint"].take();
-    let old = c.node(home(c)?).host().path(old.as_str().context("no mount point")?);
+    let old = c.node(home(c)?).volume_directory("jaco_shop_data")?;
     ensure!(old.join("PG_VERSION").try_exists()?, "the replaced data is gone");
     manual.shell(c, 0, "jaco volume rm jaco_shop_data --copy 0")?.exits(0)?;
     until("the removal", TIMEOUT, || Ok(engine.get("/volumes/jaco_shop_data").err().map(drop)))

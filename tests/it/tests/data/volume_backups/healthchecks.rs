@@ -1,6 +1,5 @@
 //! Backups pause a service more often than Docker would run its healthcheck, and it falls sick.
 
-use std::fs;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -37,10 +36,7 @@ fn a_dense_schedule_of_backups_does_not_hide_a_sick_service() -> Result<()> {
 }
 
 fn fall_sick_between_pauses(node: &Node, backup: &Value, retries: u32) -> Result<()> {
-    let target = node.host().data_dir().join("target");
-    fs::create_dir(&target)?;
-    let url = format!("dir://{}{}", node.name(), target.display());
-    node.ok(&["volume", "target", "add", "offsite", &url])?;
+    node.add_target_in("offsite", node, &node.host().data_dir().join("target"))?;
     let web = checked(json!({
         "ports": [format!("{PORT}:8080")],
         "volumes": ["data:/data"],

@@ -134,8 +134,7 @@ fn a_nested_directory_is_left_in_place(node: &Node) -> Result<()> {
     node.ok(&["stop", "wiki"])?;
     is_refused(node, "contains /srv/wiki of another deployment")?;
 
-    let volume = node.engine().get("/volumes/jaco_site_data")?["Mountpoint"].take();
-    let later = node.host().path(volume.as_str().context("no mount point")?).join("later");
+    let later = node.volume_directory("jaco_site_data")?.join("later");
     fs::write(&later, "")?;
     node.ok(&[&RESTORE[..], &["--overwrite"]].concat())?;
     ensure!(!later.try_exists()?, "the volume was not overwritten");

@@ -129,8 +129,7 @@ fn the_volume_is_kept(c: &Cluster, release: Release) -> Result<()> {
 /// Returns a path that leads through the container of `store`.
 fn file_in_the_volume(c: &Cluster) -> Result<PathBuf> {
     let node = c.node(node_of_the_volume(c)?);
-    let container = node.engine().inspect(&node.container("shop", "store")?.id)?;
-    Ok(format!("/proc/{}/root/data/version", container["State"]["Pid"]).into())
+    Ok(node.root_of("shop", "store")?.join("data/version"))
 }
 
 fn node_of_the_volume(c: &Cluster) -> Result<usize> {

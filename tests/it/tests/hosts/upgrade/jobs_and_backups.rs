@@ -29,7 +29,7 @@ impl Ledger {
         let (home, store) = (c.node(HOME), c.node(1));
         home.add_target_in("offsite", store, &store.host().data_dir().join("target"))?;
 
-        let placement = json!({ "constraints": [format!("node.hostname == {}", home.name())] });
+        let placement = home.placement();
         let mut db =
             resident(json!({ "volumes": ["data:/data"], "deploy": { "placement": placement } }));
         let scratch = json!({ "services": { "db": db }, "volumes": { "data": {} } });

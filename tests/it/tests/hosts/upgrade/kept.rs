@@ -160,8 +160,7 @@ fn the_repository_and_its_key_give_the_restored_secret(
     let follows = node.ok(&["follow", "ls"])?;
     ensure!(only(&follows)?["deployment"] == "wiki", "{follows:#}");
     node.ok(&["wait", "wiki"])?;
-    let container = node.engine().inspect(&node.container("wiki", "web")?.id)?;
-    let path = format!("/proc/{}/root/run/secrets/password", container["State"]["Pid"]);
+    let path = node.root_of("wiki", "web")?.join("run/secrets/password");
     ensure!(fs::read_to_string(path)?.trim() == "canary-wiki-2207", "the secret has changed");
 
     let compare = "git clone --quiet --branch main wiki.bundle && \

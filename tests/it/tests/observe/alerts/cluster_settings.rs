@@ -103,14 +103,7 @@ fn the_cluster_overrides_the_file(c: &Cluster, r: &Receivers) -> Result<()> {
 fn the_next_leader_takes_the_backup(c: &mut Cluster, leader: usize, survivor: usize) -> Result<()> {
     let node = c.node(survivor);
     let target = node.host().data_dir().join("target");
-    fs::create_dir(&target)?;
-    node.ok(&[
-        "volume",
-        "target",
-        "add",
-        "nas",
-        &format!("dir://{}{}", node.name(), target.display()),
-    ])?;
+    node.add_target_in("nas", node, &target)?;
     node.ok(&["cluster", "recovery-key", "create", "--key-file", &path_on(node, "recovery.key")])?;
     let schedule_soon = || {
         let schedule = format!("backup.schedule={} * * * * *", (unix_ms() / 1_000 + 3) % 60);

@@ -43,8 +43,7 @@ fn a_crash_loop_is_one_problem_through_a_replacement_and_a_restart() -> Result<(
         await_running(c.node(0), "shop")?;
         let applied = c.node(0).redeploy(&stack, compose("shop", "3", "1s"))?;
         ensure!(applied["state"] == "degraded", "{applied}");
-        c.node_mut(0).daemon().kill()?;
-        c.node_mut(0).daemon().start_again()?;
+        c.node_mut(0).daemon().kill_and_restart()?;
         c.healthy(&[0])?;
         is_down_in_the_terminal(c.node(0), "shop")?;
         let (_ui, mut browser) = open_dashboard(c)?;

@@ -113,8 +113,7 @@ fn follow_logs(c: &Cluster, browser: &mut Browser) -> Result<()> {
 
 /// Writes lines to the standard output of a container.
 fn print_in(c: &Cluster, node: usize, container: &str, text: &str) -> Result<()> {
-    let pid = c.node(node).engine().inspect(container)?["State"]["Pid"].take();
-    Ok(fs::write(format!("/proc/{pid}/fd/1"), format!("{text}\n"))?)
+    Ok(fs::write(c.node(node).process_directory(container)?.join("fd/1"), format!("{text}\n"))?)
 }
 
 /// No move is as quick as this one is asked to be. It stays on the page for the audit of the views.

@@ -19,10 +19,7 @@ const LAST_LINE: &str = "the cache has grown";
 #[test]
 fn a_peak_outlasts_a_full_disk_a_restart_and_a_deploy() -> Result<()> {
     with_cluster("night", 2, 0, |c| {
-        c.node_mut(0).daemon().kill()?;
-        fs::remove_dir_all(c.node(0).daemon_dir())?;
-        let disk = c.node(0).host().small_disk(400 << 20)?;
-        c.node_mut(0).daemon().start_again()?;
+        let disk = c.node_mut(0).restart_on_small_disk(400 << 20)?;
         c.node(0).init("night")?;
         let stack = c.node(0).deploy("shop", shop("1"))?;
         await_memory(c.node(0), 0.0)?;

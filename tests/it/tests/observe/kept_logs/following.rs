@@ -60,8 +60,7 @@ fn after_deletion(node: &Node) -> Result<()> {
 
 fn crash_within_a_line(node: &Node) -> Result<()> {
     let container = node.container("shop", "web")?.id;
-    let pid = node.engine().inspect(&container)?["State"]["Pid"].take();
-    std::fs::write(format!("/proc/{pid}/fd/2"), "PANIC")?;
+    std::fs::write(node.process_directory(&container)?.join("fd/2"), "PANIC")?;
     node.host().run_docker(&["kill", &container]).map(drop)
 }
 

@@ -159,7 +159,7 @@ fn protect_volumes(node: &Node, prometheus: &Prometheus) -> Result<()> {
     node.add_target("local", node)?;
     let app = probe(json!({
         "volumes": ["data:/data"],
-        "deploy": { "placement": { "constraints": [format!("node.hostname == {}", node.name())] } },
+        "deploy": { "placement": node.placement() },
         "x-jaco": { "backup": { "to": "local" } },
     }));
     let notes = probe(json!({ "volumes": ["notes:/data"], "x-jaco": { "standby": "manual" } }));

@@ -77,8 +77,7 @@ fn stage(node: &mut Node) -> Result<Night> {
     node.ok(&["rollback", "shop", "--yes"])?;
     let export = timed(|| fill_the_disk(node))?;
     let restart = timed(|| {
-        node.daemon().kill()?;
-        node.daemon().start_again()?;
+        node.daemon().kill_and_restart()?;
         node.wait_until_ready()?;
         await_event(node, "daemon_started")
     })?;
@@ -90,8 +89,7 @@ fn await_event(node: &Node, to: &str) -> Result<()> {
 }
 
 fn fill_the_disk(node: &Node) -> Result<()> {
-    let exporter = node.engine().inspect(&node.container("reports", "exporter")?.id)?;
-    let due = format!("/proc/{}/root/due", exporter["State"]["Pid"]);
+    let due = node.root_of("reports", "exporter")?.join("due");
     let await_alert = |words: &str| {
         until_true(words, TIMEOUT, || {
             Ok(node.jaco(&["events", "--type=alert"])?.exits(0)?.stdout.contains(words))

@@ -217,8 +217,7 @@ fn hang(c: &mut Cluster, collector: &Collector, node: usize) -> Result<()> {
     until_true("a complaint", TIMEOUT, || Ok(complaints()? > before))?;
     c.node(node).ok(&["scale", "shop/web=5"])?;
     let other = c.node_mut((node + 1) % 3).daemon();
-    other.stop()?;
-    other.start_again()?;
+    other.restart()?;
     collector.set_hanging(false)?;
     let root = collector.wait_for("cli.scale", |span| span["span"] == "cli.scale")?;
     collector.paths(&root, "raft.commit", 1)?;

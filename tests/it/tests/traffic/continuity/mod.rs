@@ -215,14 +215,14 @@ impl<'a> Node<'a> {
 
     fn restart(&mut self) -> Result<()> {
         match &mut self.daemon {
-            Some(daemon) => daemon.stop().and_then(|()| daemon.start_again()),
+            Some(daemon) => daemon.restart(),
             None => shell(self.host, "systemctl restart jaco").map(drop),
         }
     }
 
     fn crash(&mut self) -> Result<()> {
         if let Some(daemon) = &mut self.daemon {
-            return daemon.kill().and_then(|()| daemon.start_again());
+            return daemon.kill_and_restart();
         }
         shell(self.host, "kill -KILL $(systemctl show --property MainPID --value jaco)")?;
         until("the next daemon", TIMEOUT, || Ok(self.jaco("cluster status").ok())).map(drop)
