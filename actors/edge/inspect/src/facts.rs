@@ -200,7 +200,6 @@ fn ingress_facts(host: &str, sources: &FactSources) -> IngressFacts {
         http: open(ListenKind::Http),
         https: open(ListenKind::Https),
         closed: closed.collect(),
-        knows_host: site.is_some(),
         has_certificate: site.is_some_and(|site| site.certificate.is_some()),
         upstreams: upstreams.collect(),
         orders,

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::runtime::Handle;
 use tokio::sync::RwLock;
@@ -99,15 +99,6 @@ impl DriverHandle {
             deliver,
         };
         Ok(DriverHandle { inner: Arc::new(inner), runtime, _watch: watch })
-    }
-
-    /// Generates a new private key. The caller must then respawn the driver, which replaces the
-    /// tunnel, and publish the new public key in the node's facts.
-    ///
-    /// # Errors
-    /// Fails if the key cannot be written. The old key is then kept.
-    pub fn rotate_key(data_dir: &Path) -> Result<PublicKey, Error> {
-        KeyPair::generate(data_dir).map(|pair| pair.public)
     }
 
     /// Executes an effect. Operations run in the background, and each yields exactly one input.

@@ -48,7 +48,7 @@ impl KeyPair {
     }
 
     /// Generates a key and replaces any existing one.
-    pub(crate) fn generate(data_dir: &Path) -> Result<KeyPair, Error> {
+    fn generate(data_dir: &Path) -> Result<KeyPair, Error> {
         let path = key_path(data_dir);
         let directory = path.parent().unwrap_or(data_dir);
         create_private_directory(directory)?;

@@ -66,11 +66,6 @@ impl Engine {
         Ok(CopyLock { locks: self.locks().clone(), id })
     }
 
-    /// Returns true if a copy locks the container with this id or name.
-    pub fn is_locked(&self, container: &str) -> bool {
-        self.locks().borrow().values().any(|locked| locked.is(container))
-    }
-
     /// Completes when no copy locks the container.
     pub async fn until_unlocked(&self, container: &str) {
         let mut locks = self.locks().subscribe();

@@ -187,11 +187,6 @@ impl EffectRouter {
         self.applied_term
     }
 
-    /// The member list of the raft group as of the last applied entry.
-    pub fn members(&self) -> &Members {
-        &self.members
-    }
-
     /// Sends the state to all cores, at startup or after it was replaced. The member list is sent
     /// even if the state is stale, because catching up needs the peers.
     pub fn publish_all(&mut self) -> Vec<Step> {

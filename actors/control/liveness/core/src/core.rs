@@ -75,7 +75,6 @@ impl LivenessCore {
 
     /// Returns this node's heartbeat as of the last step.
     pub fn heartbeat(&self) -> Heartbeat {
-        let stalled = self.stall.worst(self.now, &self.settings);
         let detector = self.detector();
         let suspects = || self.paths.suspects().take(SUSPECTS_MAX);
         Heartbeat {
@@ -85,7 +84,6 @@ impl LivenessCore {
             suspects: suspects().cloned().collect(),
             silent: suspects().filter(|peer| detector.is_silent(peer)).cloned().collect(),
             applied_index: self.applied,
-            stalled_ms: u32::try_from(stalled.as_millis()).unwrap_or(u32::MAX),
             leaving: self.is_leaving,
             ..Heartbeat::default()
         }

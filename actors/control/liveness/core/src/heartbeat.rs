@@ -38,8 +38,6 @@ pub struct Heartbeat {
     /// token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_index: Option<u64>,
-    /// The sender's largest timer delay in the last two seconds, in milliseconds.
-    pub stalled_ms: u32,
     /// The sender's state hash, which must equal the receiver's at the same index.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Checkpoint>,
@@ -133,7 +131,6 @@ mod tests {
             pausing: false,
             suspects: (0..suspects).map(|n| NodeId::new(format!("{n:032x}"))).collect(),
             applied_index: 77,
-            stalled_ms: 12,
             checkpoint: Some(Checkpoint { index: 1_024, hash: "ab".repeat(32) }),
             clock: Some(ClockReading { wall_ms: 1_767_225_600_000, votes: true }),
             ..Heartbeat::default()
@@ -186,7 +183,7 @@ mod tests {
         let expected = concat!(
             r#"{"epoch":3,"impaired":true,"pausing":false,"#,
             r#""suspects":["00000000000000000000000000000000"],"#,
-            r#""applied_index":77,"stalled_ms":12}"#
+            r#""applied_index":77}"#
         );
         let bare = Heartbeat { checkpoint: None, clock: None, ..heartbeat(1) };
         assert_eq!(String::from_utf8(bare.encode()).unwrap(), expected);

@@ -3,23 +3,17 @@
 
 use crate::Settings;
 use jaco_kit_core::Mono;
-use std::time::Duration;
 
-/// The recent delays of this node's timer.
+/// The last time that this node's timer was late.
 #[derive(Debug, Default)]
 pub(crate) struct StallDetector {
-    worst: Option<(Duration, Mono)>,
     late: Option<Mono>,
 }
 
 impl StallDetector {
-    /// Records by how much a deadline was missed.
+    /// Records a stall if `deadline` was missed by more than `late_after`.
     pub(crate) fn record(&mut self, now: Mono, deadline: Option<Mono>, settings: &Settings) {
-        let late = deadline.map_or(Duration::ZERO, |deadline| now.since(deadline));
-        if late > Duration::ZERO && late >= self.worst(now, settings) {
-            self.worst = Some((late, now));
-        }
-        if late > settings.late_after {
+        if deadline.is_some_and(|deadline| now.since(deadline) > settings.late_after) {
             self.late = Some(now);
         }
     }
@@ -27,11 +21,5 @@ impl StallDetector {
     /// Returns true if there was a stall within `impaired_for`.
     pub(crate) fn is_recent(&self, now: Mono, settings: &Settings) -> bool {
         self.late.is_some_and(|at| now.since(at) <= settings.impaired_for)
-    }
-
-    /// Returns the largest recent timer delay.
-    pub(crate) fn worst(&self, now: Mono, settings: &Settings) -> Duration {
-        let recent = self.worst.filter(|(_, at)| now.since(*at) <= settings.impaired_for);
-        recent.map_or(Duration::ZERO, |(worst, _)| worst)
     }
 }

@@ -105,17 +105,6 @@ pub struct Status {
     pub leader: Option<u64>,
 }
 
-/// Replication progress of a member, as tracked by the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemberProgress {
-    pub raft_id: u64,
-    /// The last index that it is known to hold durably; 0 if not known.
-    pub matched: u64,
-    /// The leader received a message from it within the last election timeout.
-    pub is_active: bool,
-    pub is_voter: bool,
-}
-
 /// The raft role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {

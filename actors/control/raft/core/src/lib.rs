@@ -42,7 +42,7 @@ pub use batch::{Batch, SnapshotFile, Trim};
 pub use config::{Config, Limits, SnapshotPolicy};
 pub use convert::{decode_message, encode_message};
 pub use durable::{DurableLog, Members, Position, SnapshotMeta};
-pub use effect::{Committed, Effect, MemberProgress, Payload, Rejection, Role, Status};
+pub use effect::{Committed, Effect, Payload, Rejection, Role, Status};
 pub use error::Error;
 pub use injected_bugs::InjectedBug;
 pub use input::{Input, MemberChange, MemberStatus, Roster, RosterMember};

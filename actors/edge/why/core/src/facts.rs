@@ -209,8 +209,6 @@ pub struct IngressFacts {
     pub https: BTreeSet<String>,
     /// Bind errors by listener, such as `http 0.0.0.0:80`.
     pub closed: BTreeMap<String, String>,
-    /// True if the routing table contains the requested host.
-    pub knows_host: bool,
     /// True if a certificate for the host is loaded.
     pub has_certificate: bool,
     /// The node's `acme_enabled` setting; `None` until the daemon has read it.

@@ -1,7 +1,6 @@
-//! Tests of daemon restarts, key rotation and port changes.
+//! Tests of daemon restarts, and changes of the key and the port.
 
 use crate::world::{World, mesh, peer, wait};
-use jaco_netmesh::DriverHandle;
 use jaco_netmesh_core::{Change, PathCondition};
 use std::time::Duration;
 
@@ -38,10 +37,10 @@ fn another_key_takes_the_place_of_the_old_one() {
     let [first, other] = world.connected();
     let old = first.handle.public_key();
     drop(first);
-    let key = DriverHandle::rotate_key(world.home(0)).unwrap();
-    assert_ne!(key, old);
+    std::fs::remove_file(world.home(0).join("keys/wg.key")).unwrap();
     let second = world.start(0);
-    assert_eq!(second.handle.public_key(), key);
+    let key = second.handle.public_key();
+    assert_ne!(key, old);
     second.set_desired(mesh(0, [peer(1, other.handle.public_key(), &[])]));
     // The peer still has the old key.
     second.settled();

@@ -26,13 +26,6 @@ pub struct MeasuredPart {
     pub size: u64,
 }
 
-impl Survey {
-    /// Returns the bytes of all parts.
-    pub fn size(&self) -> u64 {
-        self.parts.iter().map(|part| part.size).sum()
-    }
-}
-
 /// The answer of a node that could take the parts of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Room {

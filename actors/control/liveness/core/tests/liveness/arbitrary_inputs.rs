@@ -16,7 +16,6 @@ fn any_heartbeat(rng: &mut Rng) -> Heartbeat {
         suspects: suspects.map(|_| id(rng.index(12))).collect(),
         silent: [id(rng.index(12))].into(),
         applied_index: if rng.below(20) == 0 { u64::MAX } else { rng.below(9) },
-        stalled_ms: u32::MAX,
         checkpoint: None,
         ..Heartbeat::default()
     }

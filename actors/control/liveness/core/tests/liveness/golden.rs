@@ -88,7 +88,7 @@ fn show(world: &mut World, node: usize) {
     let flags = [(heartbeat.impaired, "impaired"), (heartbeat.pausing, "pausing")];
     let flags: Vec<&str> = flags.iter().filter(|(is_set, _)| *is_set).map(|(_, f)| *f).collect();
     world.lines.push(format!(
-        "says: change {}, applied {}, {suspects} suspects, stalled {} ms {flags:?}",
-        heartbeat.epoch, heartbeat.applied_index, heartbeat.stalled_ms
+        "says: change {}, applied {}, {suspects} suspects {flags:?}",
+        heartbeat.epoch, heartbeat.applied_index
     ));
 }

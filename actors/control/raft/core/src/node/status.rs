@@ -6,7 +6,7 @@ use raft::{RawNode, StateRole};
 
 use super::RaftCore;
 use crate::durable::{DurableLog, Members, Position};
-use crate::effect::{MemberProgress, Role, Status};
+use crate::effect::{Role, Status};
 use crate::injected_bugs::InjectedBug;
 use crate::storage::Log;
 
@@ -34,28 +34,6 @@ impl RaftCore {
     /// The in-memory mirror of the durable state.
     pub fn durable(&self) -> &DurableLog {
         self.node.raft.raft_log.store().durable()
-    }
-
-    /// Returns the replication progress of all members, voters first. Empty on a non-leader.
-    pub fn progress(&self) -> Vec<MemberProgress> {
-        if self.status.role != Role::Leader {
-            return Vec::new();
-        }
-        let peer_progress = self.peer_progress();
-        let now = self.now.mono;
-        let of = |raft_id: u64, is_voter: bool| {
-            let is_self = raft_id == self.config.raft_id;
-            let own = self.node.raft.raft_log.persisted;
-            let matched = if is_self {
-                own
-            } else {
-                peer_progress.get(&raft_id).map_or(0, |progress| progress.matched)
-            };
-            let is_active = is_self || self.tracker.is_active(now, raft_id);
-            MemberProgress { raft_id, matched, is_active, is_voter }
-        };
-        let voters = self.members.voters.iter().map(|id| of(*id, true));
-        voters.chain(self.members.learners.iter().map(|id| of(*id, false))).collect()
     }
 
     pub(super) fn has_bug(&self, bug: InjectedBug) -> bool {

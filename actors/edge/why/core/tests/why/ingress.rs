@@ -47,7 +47,6 @@ pub(crate) fn ingress(state: &State, host: &str) -> IngressFacts {
     IngressFacts {
         http: ["0.0.0.0:80".to_owned()].into(),
         https: ["0.0.0.0:443".to_owned()].into(),
-        knows_host: !routes.is_empty(),
         has_certificate: state.certificates.get(host).is_some_and(|known| known.issued.is_some())
             || routes.first().is_some_and(|(spec, _)| {
                 serving_wildcard(&Wildcards::of(state), state, host, &spec.name).is_some()
