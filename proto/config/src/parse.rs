@@ -6,6 +6,7 @@ use ipnet::IpNet;
 use jaco_manifest::parse_duration;
 use jaco_model::ByteSize;
 use jaco_model::entity::Ipam;
+use jaco_model::name::is_dns_label;
 use jaco_model::spec::parse_host_address;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -150,9 +151,7 @@ fn unix_url(text: &str) -> Result<Value, String> {
 
 /// Parses a node name; empty means the hostname.
 fn name(text: &str) -> Result<Value, String> {
-    let legal = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let edges = !text.starts_with('-') && !text.ends_with('-');
-    if text.len() <= 63 && edges && text.chars().all(legal) {
+    if text.is_empty() || is_dns_label(text) {
         return Ok(Value::from(text));
     }
     Err("expected lower-case letters, digits and inner hyphens, at most 63".to_owned())

@@ -20,6 +20,7 @@ mod file_systems;
 mod group_index;
 mod groups;
 mod image_layout;
+mod left_volume;
 mod mount_table;
 mod mounted_data;
 mod path_changes;
@@ -36,6 +37,7 @@ pub use groups::{
     Link, connected_services, groups, linked_services, linked_to, links_among, rivals_of_backup,
 };
 pub use image_layout::ImageLayout;
+pub use left_volume::LeftVolume;
 pub use mount_table::{MountTable, Place};
 pub use mounted_data::MountedData;
 pub use path_changes::{MountTables, PathCause, PathChange, mount_tables, path_changes};

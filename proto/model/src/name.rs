@@ -68,14 +68,19 @@ pub const ANY_HOST: &str = "*";
 
 /// Returns true for a name that can have a certificate (RFC 1123, 2.1), as browsers send it.
 pub fn is_hostname(name: &str) -> bool {
-    let is_legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label.bytes().all(is_legal)
-            && label.trim_matches('-') == label
-    };
     let is_word = |(_, last): (&str, &str)| !last.bytes().all(|byte| byte.is_ascii_digit());
-    name.len() <= 253 && name.split('.').all(is_label) && name.rsplit_once('.').is_some_and(is_word)
+    name.len() <= 253
+        && name.split('.').all(is_dns_label)
+        && name.rsplit_once('.').is_some_and(is_word)
+}
+
+/// Returns true for one label of a hostname (RFC 1123, 2.1) in lower case. Such a label is valid in
+/// every field of a certificate.
+pub fn is_dns_label(label: &str) -> bool {
+    let is_legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    (1..=63).contains(&label.len())
+        && label.bytes().all(is_legal)
+        && label.trim_matches('-') == label
 }
 
 /// Returns true if a wildcard such as `*.example.com` covers `name`. The `*` matches exactly one

@@ -2,7 +2,7 @@
 
 use crate::VolumeNames;
 use futures_util::future::{join_all, try_join};
-use jaco_api_core::{ComposeVolume, Inventory, InventoryRequest, LeftVolume, LogDrivers};
+use jaco_api_core::{ComposeVolume, Inventory, InventoryRequest, LogDrivers};
 use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::InUse;
 use jaco_peers::rpc::{Call, Method};
@@ -45,7 +45,7 @@ impl TakeInventory {
         }
         if let Some(deployment) = &request.left_by {
             let listed = engine()?.left_volumes(deployment, &request.volumes).await;
-            found.left_volumes = listed.map_err(docker_error)?.into_iter().map(reported).collect();
+            found.left_volumes = listed.map_err(docker_error)?;
             found.left_volumes.retain(|volume| !names.is_recorded_copy(&volume.name));
         }
         for name in request.volumes {
@@ -106,11 +106,6 @@ async fn log_drivers(
         }
     }
     Ok(LogDrivers { default, differing })
-}
-
-fn reported(volume: jaco_runtime::LeftVolume) -> LeftVolume {
-    let jaco_runtime::LeftVolume { name, key, service, copy_of, is_outdated, epoch } = volume;
-    LeftVolume { name, key, service, copy_of, is_outdated, epoch }
 }
 
 /// Returns the writers, and the real path of each source.

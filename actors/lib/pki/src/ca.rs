@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use jaco_kit::Entropy;
+use jaco_model::name::is_dns_label;
 use jaco_model::{ClusterId, NodeId, WallMs};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -15,7 +16,7 @@ use zeroize::Zeroizing;
 use crate::csr::{key_pair, public_key_info};
 use crate::encoding::{certificates_from_pem, parse};
 use crate::error::Error;
-use crate::peer_id::{NODE_UNIT, PeerId, dns_name, is_dns_label, serial_text};
+use crate::peer_id::{NODE_UNIT, PeerId, dns_name, serial_text};
 
 /// Validity period of a node certificate.
 pub const NODE_LIFETIME: Duration = Duration::from_secs(90 * DAY);

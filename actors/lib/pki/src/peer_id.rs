@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use jaco_model::name::is_dns_label;
 use jaco_model::{ClusterId, NodeId, WallMs};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
@@ -135,13 +136,4 @@ fn only_uri<'a>(certificate: &X509Certificate<'a>) -> Option<&'a str> {
 fn split_uri(uri: &str) -> Option<(&str, &str)> {
     let (cluster, node) = uri.strip_prefix("jaco://")?.split_once("/node/")?;
     (is_dns_label(cluster) && is_dns_label(node)).then_some((cluster, node))
-}
-
-/// Returns true if `name` is a lowercase DNS label, which is valid in every certificate field.
-pub(crate) fn is_dns_label(name: &str) -> bool {
-    let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    (1..=63).contains(&name.len())
-        && name.bytes().all(legal)
-        && !name.starts_with('-')
-        && !name.ends_with('-')
 }

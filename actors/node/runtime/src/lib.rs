@@ -42,7 +42,6 @@ mod watch;
 pub use archives::{PathEntry, Storage};
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
 pub use data::host_paths::{PathContent, path_content, path_type};
-pub use data::left_volumes::LeftVolume;
 pub use data::mount_table::MountTable;
 pub use data::replaced_mounts::replaced_mounts;
 pub use disk::{

@@ -2,6 +2,7 @@
 
 use crate::messages::{AdmitRequest, LEVEL_OFFSET};
 use jaco_model::entity::{JoinToken, Node, NodeFacts, NodeStatus};
+use jaco_model::name::is_dns_label;
 use jaco_model::{ErrorCode, Fault, NodeId, NodeName, WallMs, level};
 use jaco_state::State;
 
@@ -31,16 +32,7 @@ pub fn check_request(
             .with("have", &request.version)
             .with("need", version));
     }
-    if is_node_name(&request.name) { Ok(()) } else { Err(bad_request("name")) }
-}
-
-/// Returns true if `name` is a single lower-case RFC 1123 label.
-fn is_node_name(name: &str) -> bool {
-    let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    (1..=63).contains(&name.len())
-        && name.bytes().all(legal)
-        && !name.starts_with('-')
-        && !name.ends_with('-')
+    if is_dns_label(&request.name) { Ok(()) } else { Err(bad_request("name")) }
 }
 
 /// Returns the error for a malformed field of the request.

@@ -3,7 +3,7 @@
 //! `jaco_inspect` sends these types between nodes, so their fields are a format.
 
 use jaco_endpoints::view::Warning;
-use jaco_model::data::{PathType, UntrustedDirectory};
+use jaco_model::data::{LeftVolume, PathType, UntrustedDirectory};
 use jaco_model::entity::{Ipam, Node, NodeStatus};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_queries::Writer;
@@ -89,24 +89,6 @@ pub struct ComposeVolume {
     pub name: String,
     pub project: String,
     pub key: String,
-}
-
-/// A volume as its host describes it, whether or not the state has a record of it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct LeftVolume {
-    /// The name in the engine.
-    pub name: String,
-    /// The compose key of a named volume.
-    pub key: Option<String>,
-    /// The service of an anonymous volume.
-    pub service: Option<String>,
-    /// The volume that a restore has made this one a copy of.
-    pub copy_of: Option<String>,
-    /// Its marker says that it does not have the current data.
-    pub is_outdated: bool,
-    /// The data epoch in its marker, or 0.
-    pub epoch: u64,
 }
 
 /// The answer of each node that was asked.

@@ -69,9 +69,7 @@ pub use facts::{
     LayoutQuery, ListPurpose, Need, Pull, SurveyQuery, Undecided, VersionQuery,
 };
 pub use history::describe_changes;
-pub use inventory::{
-    ComposeVolume, Inventories, Inventory, InventoryRequest, LeftVolume, LogDrivers, Search,
-};
+pub use inventory::{ComposeVolume, Inventories, Inventory, InventoryRequest, LogDrivers, Search};
 pub use jaco_scheduler::Cancellation;
 pub use plan::{Scenario, plan};
 pub use privilege::drop_host_claim;

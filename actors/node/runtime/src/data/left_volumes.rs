@@ -2,28 +2,10 @@
 
 use crate::data::copies::read_marker;
 use crate::engine::Engine;
+use jaco_model::data::LeftVolume;
 use jaco_model::entity::Role;
 use jaco_runtime_core::{EngineFault, Label};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-/// A volume as its host describes it, whether or not the state has a record of it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct LeftVolume {
-    /// The name in the engine.
-    pub name: String,
-    /// The compose key of a named volume.
-    pub key: Option<String>,
-    /// The service of an anonymous volume.
-    pub service: Option<String>,
-    /// The volume that a restore has made this one a copy of.
-    pub copy_of: Option<String>,
-    /// Its marker says that it does not have the current data.
-    pub is_outdated: bool,
-    /// The data epoch in its marker, or 0.
-    pub epoch: u64,
-}
 
 impl Engine {
     /// Returns the volumes that were made for `deployment`, that have one of `names`, or that are

@@ -4,8 +4,9 @@
 //! would create that volume, and start on it.
 
 use super::adoption::{Candidates, SlotVolume};
-use crate::inventory::{Found, LeftVolume};
+use crate::inventory::Found;
 use jaco_endpoints::view::VolumeChoice;
+use jaco_model::data::LeftVolume;
 use jaco_model::entity::{DataChoice, Node};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, name};

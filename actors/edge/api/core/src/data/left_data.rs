@@ -7,9 +7,9 @@
 //!
 //! These are no errors, because a new name is also the usual way to start afresh.
 
-use crate::inventory::{Found, Inventory, InventoryRequest, LeftVolume};
+use crate::inventory::{Found, Inventory, InventoryRequest};
 use jaco_endpoints::view::{ProjectFiles, Warning};
-use jaco_model::data::{DataSource, MountedData, declared_parts};
+use jaco_model::data::{DataSource, LeftVolume, MountedData, declared_parts};
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, ServiceName, name};

@@ -31,7 +31,7 @@ use super::{apply, plan};
 use crate::access::caller::Caller;
 use crate::server::request::RequestContext;
 use crate::testing::TestDaemon;
-use jaco_api_core::{ComposeVolume, LeftVolume, Options};
+use jaco_api_core::{ComposeVolume, Options};
 use jaco_endpoints::view::{
     ApplyRequest, DocumentsRequest, PathKind, PlanRequest, ProjectFiles, ResolveImage, VolumeChoice,
 };
@@ -39,6 +39,7 @@ use jaco_fixtures::{self as fixtures, golden};
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::{Command, Envelope, ResourceChange, RestartTarget, Rollback};
+use jaco_model::data::LeftVolume;
 use jaco_model::entity::{Desired, InstanceState, Leaving, Node, NodeStatus, ObjectKey, Token};
 use jaco_model::spec::{MountKind, ObjectKind};
 use jaco_model::{ContentId, ErrorCode, Fault, Revision, WallMs};
