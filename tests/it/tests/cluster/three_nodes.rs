@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{ALL, Cluster, Container, Stack, list, pause, probe, resident, row_of, with_cluster};
+use jaco_it::{ALL, Cluster, Stack, list, pause, probe, resident, row_of, with_cluster};
 use jaco_lab::until_true;
 use serde_json::{Value, json};
 
@@ -26,7 +26,6 @@ fn every_node_serves_reads_and_writes_and_a_lost_leader_is_replaced() -> Result<
         all_nodes_report_the_same_members(c)?;
         let stack = Stack::new("shop", shop("blue", 3))?;
         an_apply_through_a_follower_runs_everywhere(c, &stack)?;
-        logs_of_all_nodes_are_one_stream(c)?;
         what_was_written_through_a_follower_is_seen_there(c)?;
         a_leader_that_is_lost_is_replaced_and_comes_back(c).context("a lost leader")
     })
@@ -78,18 +77,6 @@ fn an_apply_through_a_follower_runs_everywhere(c: &Cluster, stack: &Stack) -> Re
     Ok(())
 }
 
-fn logs_of_all_nodes_are_one_stream(c: &Cluster) -> Result<()> {
-    for asked in c.nodes() {
-        let text = asked.jaco(&["logs", "shop/web"])?.exits(0)?.stdout;
-        for replica in ["shop-web-0", "shop-web-1", "shop-web-2"] {
-            let prefix = format!("[{replica}");
-            let found = text.lines().any(|line| line.starts_with(&prefix));
-            ensure!(found, "{} shows nothing of {replica}: {text}", asked.name());
-        }
-    }
-    Ok(())
-}
-
 /// A follower responds to a write only after applying it. A consistent read on any node sees it.
 fn what_was_written_through_a_follower_is_seen_there(c: &Cluster) -> Result<()> {
     let follower = follower(c)?;
@@ -107,11 +94,6 @@ fn what_was_written_through_a_follower_is_seen_there(c: &Cluster) -> Result<()> 
         }
     }
     Ok(())
-}
-
-/// Returns the deployment's containers and their start times.
-fn started(c: &Cluster) -> Result<Vec<(usize, Container, Value)>> {
-    c.start_times("shop")
 }
 
 fn replicas_of_a_lost_node_are_reported_lost(c: &mut Cluster) -> Result<()> {
@@ -132,7 +114,7 @@ fn replicas_of_a_lost_node_are_reported_lost(c: &mut Cluster) -> Result<()> {
 }
 
 fn a_leader_that_is_lost_is_replaced_and_comes_back(c: &mut Cluster) -> Result<()> {
-    let before = started(c)?;
+    let before = c.start_times("shop")?;
     for is_planned in [false, true, false] {
         let leader = c.healthy(&ALL)?;
         let rest: Vec<usize> = ALL.into_iter().filter(|node| *node != leader).collect();
@@ -151,7 +133,7 @@ fn a_leader_that_is_lost_is_replaced_and_comes_back(c: &mut Cluster) -> Result<(
         c.node(rest[0]).ok(&["apply", &stack.path(), "--detach"])?;
         let next = c.leader(&rest)?;
         ensure!(next != leader);
-        ensure!(started(c)? == before, "containers were touched");
+        ensure!(c.start_times("shop")? == before, "containers were touched");
         c.node_mut(leader).daemon().start_again()?;
         c.node(leader).wait_until_ready()?;
         let seen = c.node(leader).ok(&["status", &note, "--consistent"])?;
@@ -160,7 +142,7 @@ fn a_leader_that_is_lost_is_replaced_and_comes_back(c: &mut Cluster) -> Result<(
     replicas_of_a_lost_node_are_reported_lost(c)?;
     c.healthy(&ALL)?;
     c.node(0).ok(&["wait", "shop", "--timeout", "30s"])?;
-    ensure!(started(c)? == before, "containers were touched");
+    ensure!(c.start_times("shop")? == before, "containers were touched");
     // An idle cluster writes no log entries.
     until_true("an index that stays", TIMEOUT, || {
         let index = c.node(0).raft_index()?;

@@ -75,13 +75,13 @@ pub(crate) fn resolve(
     services: &Services<'_>,
 ) {
     shared_volumes::keep(input, spec);
-    let Some(location) = keys.location() else {
+    if keys.location().is_none() {
         for location in services.iter().filter_map(|draft| draft.options.separate.as_ref()) {
             cx.warn(location, "ignored: the project has no top-level standby or backup");
         }
         check_own_keys(cx, spec, services);
         return frequent_checks::check(cx, spec, None, services);
-    };
+    }
 
     let division = Division::of(cx, input, keys, spec, services);
     shared_volumes::share(spec, &division.shared_volumes);

@@ -1,6 +1,6 @@
 //! Tests of the copies that restores leave: their numbers, and who may remove which.
 
-use crate::data::backups::{World, backed_up, copy, promote, with};
+use crate::data::backups::{World, backed_up, copy, promote};
 use crate::feature_level::raise_level;
 use crate::fixture;
 use jaco_fixtures::data::{change, mount};
