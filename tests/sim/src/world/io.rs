@@ -80,11 +80,7 @@ impl World {
             Io::BorrowState(peer) => health::borrow_state(self, host, &peer),
             Io::Membership(effect) => membership_effect(self, incarnation, effect),
             Io::Publish { state, .. } => publish_state(self, host, state),
-            Io::PublishLeader(leader) => {
-                if let Some(process) = self.process_mut(host) {
-                    process.leader = leader;
-                }
-            }
+            Io::PublishLeader(leader) => publish_leader(self, host, leader),
             Io::Violation { from, what } => {
                 self.violate(format!("{host} accuses raft id {from}: {what}"));
             }
@@ -115,6 +111,12 @@ impl World {
     pub(crate) fn respond(&mut self, attempt: Attempt, response: Response) {
         let delay = self.random.between(100, 3 * MILLI);
         self.after(delay, Event::ResponseArrives { attempt, response: Box::new(response) });
+    }
+}
+
+fn publish_leader(world: &mut World, host: HostId, leader: Option<NodeId>) {
+    if let Some(process) = world.process_mut(host) {
+        process.leader = leader;
     }
 }
 

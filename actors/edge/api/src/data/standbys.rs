@@ -125,7 +125,7 @@ pub(crate) fn with_coarse_ages(status: &StatusView) -> StatusView {
         }
     }
     // The sentence of a problem may have an age too.
-    for problem in coarse.problems.iter_mut().flatten() {
+    for problem in &mut coarse.problems {
         problem.summary.clear();
     }
     coarse

@@ -10,6 +10,7 @@ use jaco_model::Fault;
 use jaco_model::entity::DataOperation;
 use jaco_runtime::{AgentSource, Engine, prune_guard};
 use jaco_state::State;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::sleep;
