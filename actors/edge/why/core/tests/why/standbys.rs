@@ -185,17 +185,17 @@ fn each_diverged_copy_is_named() {
 const FILES_AS_OF: WallMs = WallMs(1_000);
 const WAL_AS_OF: WallMs = WallMs(9_000);
 
-fn with_standby() -> World {
+fn with_standby(feature_level: u32) -> World {
     let mut world = World::new();
     for line in ["standby manual", "data start", "data volume", "standby on n3", "standby whole"] {
         world.run(line);
     }
-    Arc::make_mut(world.state.cluster.as_mut().unwrap()).feature_level = level::NEWEST;
+    Arc::make_mut(world.state.cluster.as_mut().unwrap()).feature_level = feature_level;
     world
 }
 
-fn after_promotion(wal_as_of: Option<WallMs>) -> World {
-    let mut world = with_standby();
+fn after_promotion(feature_level: u32, wal_as_of: Option<WallMs>) -> World {
+    let mut world = with_standby(feature_level);
     world.run("standby loses n2");
     world.run("standby promote");
     let operation = world.state.open_operation(&group()).unwrap().id;
@@ -221,10 +221,10 @@ fn diverged_summary(world: &World) -> String {
 #[test]
 fn a_diverged_copy_is_described_with_the_time_of_the_wal() {
     let times = format!("the database of {WAL_AS_OF} and the other files of {FILES_AS_OF}");
-    let summary = diverged_summary(&after_promotion(Some(WAL_AS_OF)));
+    let summary = diverged_summary(&after_promotion(level::NEWEST, Some(WAL_AS_OF)));
     assert!(summary.contains(&format!("went on with {times};")), "{summary}");
 
-    let mut world = with_standby();
+    let mut world = with_standby(level::NEWEST);
     world.report_standby(StandbyReport::Diverged {
         data_as_of: FILES_AS_OF,
         wal_as_of: Some(WAL_AS_OF),
@@ -234,14 +234,14 @@ fn a_diverged_copy_is_described_with_the_time_of_the_wal() {
 }
 
 #[test]
-fn without_a_time_of_the_wal_the_time_is_a_bound() {
-    let summary = diverged_summary(&after_promotion(None));
+fn the_time_that_level_7_has_stored_is_a_bound() {
+    let summary = diverged_summary(&after_promotion(7, None));
     assert!(summary.contains(&format!("the data of {FILES_AS_OF} or later;")), "{summary}");
 }
 
 #[test]
 fn a_standby_behind_a_broken_path_is_a_warning() {
-    let mut world = with_standby();
+    let mut world = with_standby(level::NEWEST);
     assert!(why(&world, "vault").contains("+ standby"));
     world.change("n3", |node| {
         node.paths.broken.insert(("n2".into(), PathTraffic::Control));
@@ -253,7 +253,7 @@ fn a_standby_behind_a_broken_path_is_a_warning() {
 
 #[test]
 fn a_failed_promotion_is_a_warning() {
-    let mut world = with_standby();
+    let mut world = with_standby(level::NEWEST);
     world.run("standby loses n2");
     world.run("standby promote");
     let operation = world.state.open_operation(&group()).unwrap().id;
@@ -265,7 +265,7 @@ fn a_failed_promotion_is_a_warning() {
 
 #[test]
 fn a_mount_that_the_standby_lacks_raises_an_alert_after_a_minute() {
-    let mut state = with_standby().state;
+    let mut state = with_standby(level::NEWEST).state;
     let id = state.instances_of(&"vault-db-0".into()).next().unwrap().id.clone();
     let status = &mut Arc::make_mut(state.instances.get_mut(&id).unwrap()).status;
     status.mounts = vec![WritableMount { target: "/new".to_owned(), source: "0abc".to_owned() }];
