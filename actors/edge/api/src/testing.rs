@@ -67,6 +67,7 @@ pub(crate) struct TestDaemon {
     /// The reason why this daemon applies no entries.
     pub(crate) stall: Mutex<Option<Fault>>,
     pub(crate) is_stale: Mutex<bool>,
+    pub(crate) floor_wait: Mutex<Option<level::FloorWait>>,
     pub(crate) missing_address: Mutex<Option<IpAddr>>,
     pub(crate) unplugged: Mutex<Option<String>>,
     /// The backups in every target, by the path of their repository.
@@ -124,6 +125,7 @@ impl TestDaemon {
             suspects: Mutex::default(),
             stall: Mutex::default(),
             is_stale: Mutex::default(),
+            floor_wait: Mutex::default(),
             missing_address: Mutex::default(),
             unplugged: Mutex::default(),
             backups: Mutex::default(),
@@ -409,6 +411,7 @@ impl Backend for TestDaemon {
             suspects,
             stall: self.stall.lock().unwrap().clone(),
             is_stale: *self.is_stale.lock().unwrap(),
+            floor_wait: self.floor_wait.lock().unwrap().clone(),
             missing_address: *self.missing_address.lock().unwrap(),
             unplugged: self.unplugged.lock().unwrap().clone(),
             ..Default::default()
@@ -512,7 +515,7 @@ impl Backend for TestDaemon {
         input
     }
 
-    /// Node `b` is too old to measure. Any other has the kept logs of two deployments.
+    /// Node `b` fails to measure. Any other has the kept logs of two deployments.
     fn measure_disk(&self, node: &NodeId) -> BoxFuture<Result<DiskReport, Fault>> {
         let logs = |name: &str| Measurement {
             occupant: Occupant::KeptLogs { deployment: name.into() },
@@ -526,8 +529,8 @@ impl Backend for TestDaemon {
             measurements: vec![logs("shop"), logs("shop-canary")],
             gaps: Vec::new(),
         };
-        let too_old = Fault::new(ErrorCode::VersionSkew, "unknown method");
-        Box::pin(ready(if node.as_str() == "b" { Err(too_old) } else { Ok(report) }))
+        let failure = Fault::new(ErrorCode::DockerError, "its engine fails");
+        Box::pin(ready(if node.as_str() == "b" { Err(failure) } else { Ok(report) }))
     }
 
     fn open_sessions(&self, node: &NodeId) -> BoxFuture<Vec<OpenSession>> {
@@ -542,14 +545,14 @@ impl Backend for TestDaemon {
         Box::pin(ready(Ok([("ops".to_owned(), "1".to_owned())].into())))
     }
 
-    /// Node `b` is too old to measure.
+    /// Node `b` fails to measure.
     fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>> {
         let usages = request.containers.into_iter().map(|id| (id, Default::default())).collect();
-        let too_old = Fault::new(ErrorCode::VersionSkew, "unknown method");
-        Box::pin(ready(if node.as_str() == "b" { Err(too_old) } else { Ok(usages) }))
+        let failure = Fault::new(ErrorCode::DockerError, "its engine fails");
+        Box::pin(ready(if node.as_str() == "b" { Err(failure) } else { Ok(usages) }))
     }
 
-    /// A node without a ring is too old to keep one.
+    /// A node without a ring fails.
     fn recall_usage(
         &self,
         node: &NodeId,
@@ -558,7 +561,7 @@ impl Backend for TestDaemon {
         let rings = self.rings.lock().unwrap();
         let now = WallMs(Clock::new().wall().0);
         let excerpt = rings.get(node).map(|ring| ring.excerpt(now, &request));
-        Box::pin(ready(excerpt.ok_or_else(|| Fault::new(ErrorCode::VersionSkew, "unknown method"))))
+        Box::pin(ready(excerpt.ok_or_else(|| Fault::new(ErrorCode::Internal, "it has no ring"))))
     }
 
     fn children(&self) -> Vec<jaco_endpoints::view::ChildView> {

@@ -2,7 +2,7 @@
 
 use crate::VolumeNames;
 use futures_util::future::{join_all, try_join};
-use jaco_api_core::{ComposeVolume, Inventory, InventoryRequest, LeftVolume, LogDrivers};
+use jaco_api_core::{ComposeVolume, Inventory, InventoryRequest, LogDrivers};
 use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::InUse;
 use jaco_peers::rpc::{Call, Method};
@@ -45,7 +45,7 @@ impl TakeInventory {
         }
         if let Some(deployment) = &request.left_by {
             let listed = engine()?.left_volumes(deployment, &request.volumes).await;
-            found.left_volumes = listed.map_err(docker_error)?.into_iter().map(reported).collect();
+            found.left_volumes = listed.map_err(docker_error)?;
             found.left_volumes.retain(|volume| !names.is_recorded_copy(&volume.name));
         }
         for name in request.volumes {
@@ -108,11 +108,6 @@ async fn log_drivers(
     Ok(LogDrivers { default, differing })
 }
 
-fn reported(volume: jaco_runtime::LeftVolume) -> LeftVolume {
-    let jaco_runtime::LeftVolume { name, key, service, copy_of, is_outdated, epoch } = volume;
-    LeftVolume { name, key, service, copy_of, is_outdated, epoch }
-}
-
 /// Returns the writers, and the real path of each source.
 async fn list_writers(
     engine: &Engine,
@@ -153,7 +148,7 @@ mod tests {
     use jaco_peers::rpc::Payload;
 
     #[tokio::test]
-    async fn a_request_of_0_5_is_answered_in_its_format() {
+    async fn the_request_and_its_answer_keep_their_format() {
         let request = TakeInventory::decode(br#"{"volumes":[],"paths":["/"]}"#.to_vec()).unwrap();
         let names = VolumeNames { state: &Default::default(), node: &"n1".into() };
         let reply = String::from_utf8(request.serve(None, names).await.unwrap().encode()).unwrap();

@@ -42,7 +42,6 @@ mod watch;
 pub use archives::{PathEntry, Storage};
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
 pub use data::host_paths::{PathContent, path_content, path_type};
-pub use data::left_volumes::LeftVolume;
 pub use data::mount_table::MountTable;
 pub use data::replaced_mounts::replaced_mounts;
 pub use disk::{
@@ -60,7 +59,7 @@ pub use image::{
 };
 pub use jaco_runtime_core::kept_logs::{Gap, GapCause, KeptLog, KeptRun, Span};
 pub use jaco_runtime_core::{
-    EngineFault, HoldKind, PullFault, PullReason, Writer, guarded_options, recorded_volumes,
+    EngineFault, HoldKind, PullFault, PullReason, Writer, prune_guard, recorded_volumes,
     volume_location,
 };
 pub use jobs::background_exec::{BackgroundExec, ExecEnd, ExecResult, Recorder};

@@ -22,7 +22,7 @@ use jaco_model::entity::{
     Backup, Contents, Coverage, DataOperation, DataPhase, ForgottenBackup, GroupKey, GroupRecord,
 };
 use jaco_model::spec::{BackupSpec, Capture, IdShift, Retention};
-use jaco_model::{ErrorCode, Fault, Millis, NodeId, ServiceName, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId, ServiceName, WallMs};
 use jaco_queries::{accepted_backup, lacks_backup_container};
 use jaco_state::{DataGroup, State};
 use jaco_targets::{Patience, Store};
@@ -105,9 +105,6 @@ pub(crate) async fn run(
     maintenance.shrank_from =
         size_in_doubt(maintenance.shrank_from, is_accepted, record.as_deref(), backup.size);
     maintenance.forgotten = results.forgotten.into_inner();
-    if state.feature_level() < level::BACKUP_FINDINGS {
-        maintenance.forgotten.clear();
-    }
     Ok(DataReport::BackedUp { operation: operation.id, backup, maintenance })
 }
 
@@ -291,9 +288,6 @@ fn contents(
 }
 
 fn members(state: &State, group: &DataGroup) -> Members {
-    if !group.key.is_project() {
-        return Members::new();
-    }
     let revision = state.current(&group.key.deployment);
     let describe = |service: &ServiceName| {
         let pin = revision.and_then(|revision| revision.images.get(service));
@@ -303,7 +297,7 @@ fn members(state: &State, group: &DataGroup) -> Members {
         let dump = group.member_backups.get(service).and_then(dump_name);
         Member { image: pin.reference, image_digest: pin.digest, dump, linked }
     };
-    group.services.iter().map(|service| (service.clone(), describe(service))).collect()
+    group.members().iter().map(|service| (service.clone(), describe(service))).collect()
 }
 
 fn dump_name(spec: &BackupSpec) -> Option<String> {

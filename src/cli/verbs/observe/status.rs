@@ -16,6 +16,7 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::{GetStatus, StatusQuery};
 use jaco_model::exit::Exit;
+use jaco_model::view::ProblemKind;
 use std::collections::BTreeMap;
 
 /// show what runs, and what is wrong
@@ -155,7 +156,6 @@ fn is_in_failures(view: &StatusView, message: &str) -> bool {
 }
 
 fn routes(globals: &Globals, view: &StatusView) -> String {
-    let problems = view.problems.as_deref().unwrap_or_default();
     Table::of(&view.routes)
         .column("DOMAIN", |route| &route.domain)
         .column("PATH", |route| &route.path)
@@ -163,7 +163,7 @@ fn routes(globals: &Globals, view: &StatusView) -> String {
         .column("SERVICE", |route| &route.service)
         .optional("PORT", |route| route.port)
         .column("TLS", |route| &route.tls)
-        .column("READY", |route| ready_cell(route, problems))
+        .column("READY", |route| ready_cell(route, &view.problems))
         .spare(&["PORT", "DEPLOYMENT"])
         .fit(globals.width())
 }
@@ -172,7 +172,7 @@ fn routes(globals: &Globals, view: &StatusView) -> String {
 fn ready_cell(route: &RouteRow, problems: &[ProblemRow]) -> String {
     let RouteRow { deployment, service, ready_replicas: ready, total_replicas: total, .. } = route;
     let subject = format!("{deployment}/{service}");
-    let kinds = [ProblemCode::ServiceDown, ProblemCode::RouteFailing, ProblemCode::ServiceDegraded];
+    let kinds = ProblemKind::OF_SERVICES.map(ProblemCode::from);
     match problems.iter().find(|row| row.subject == subject && kinds.contains(&row.kind)) {
         Some(problem) if ready == total => format!("{ready}/{total} ({})", problem.kind),
         _ => format!("{ready}/{total}"),
@@ -259,7 +259,7 @@ fn other_problems(view: &StatusView) -> String {
     let shown = view.backup_problems.iter().chain(&view.diverged_copies);
     let shown = Vec::from_iter(shown.map(ProblemRow::from));
     let mut lines = String::new();
-    for problem in view.problems.iter().flatten() {
+    for problem in &view.problems {
         if !shown.iter().any(|row| row.kind == problem.kind && row.subject == problem.subject) {
             lines += &format!("{}: {} ({})\n", problem.kind, problem.summary, problem.remedy());
         }

@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{
-    IMAGE, Node, Run, jaco_binary, list, probe, with_classic_store, with_cluster, with_cluster_of,
-    with_engines,
+    IMAGE, Node, Run, jaco_binary, list, probe, with_classic_store, with_cluster, with_engines,
 };
-use jaco_lab::{Browser, EngineRelease, Release, SmallDisk, Ui, until, until_true};
+use jaco_lab::{Browser, EngineRelease, SmallDisk, Ui, until, until_true};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -79,10 +78,7 @@ fn the_disk_view_has_the_containerd_store_and_the_copies_of_volumes() -> Result<
 #[test]
 fn a_short_disk_loses_removed_images_before_kept_logs() -> Result<()> {
     with_cluster("disk-order", 1, 0, |c| {
-        c.node_mut(0).daemon().kill()?;
-        fs::remove_dir_all(c.node(0).daemon_dir())?;
-        let disk = c.node(0).host().small_disk(1_400 * MB)?;
-        c.node_mut(0).daemon().start_again()?;
+        let disk = c.node_mut(0).restart_on_small_disk(1_400 * MB)?;
         let node = c.node(0);
         node.init("prod")?;
         c.healthy(&[0])?;
@@ -121,28 +117,6 @@ fn a_short_disk_loses_removed_images_before_kept_logs() -> Result<()> {
     })
 }
 
-#[test]
-fn a_node_of_release_0_8_is_too_old_to_measure_its_disk() -> Result<()> {
-    with_cluster_of(&Release::FIFTH.binary()?, "disk-skew", 2, 2, |c| {
-        c.node_mut(0).daemon().restart_as(&jaco_binary()?)?;
-        c.healthy(&[0, 1])?;
-        let why = |asked: usize, about: usize| {
-            let script = format!("$JACO why disk {}", c.node(about).name());
-            Run::of(&mut c.node(asked).bash(&script)?)
-        };
-        why(0, 0)?.exits(0)?;
-        let refusal = why(0, 1)?.exits(1)?.stderr;
-        ensure!(refusal.contains("node-2: its daemon is older than release 0.9"), "{refusal}");
-        let refusal = why(1, 1)?.exits(1)?.stderr;
-        ensure!(refusal.contains("too old to measure disks"), "{refusal}");
-
-        c.node_mut(1).daemon().restart_as(&jaco_binary()?)?;
-        c.healthy(&[0, 1])?;
-        let view = Run::of(&mut c.node(0).bash("$JACO why disk node-2 -o json")?)?.json()?;
-        item(&view, "store", &c.node(1).daemon_dir().join("raft").to_string_lossy()).map(drop)
-    })
-}
-
 fn compose() -> Value {
     let logging = json!({ "options": { "max-size": "100m" } });
     let web = probe(json!({ "volumes": ["data:/data", "/anonymous"], "logging": logging }));
@@ -152,10 +126,10 @@ fn compose() -> Value {
 /// Gives `shop` 80 MB in its own layer, 40 MB in its volume and 20 MB of log, beside an unused image.
 fn fill_shop(node: &Node) -> Result<()> {
     node.deploy("shop", compose())?;
-    let root = format!("{}/root", process_of_shop(node)?);
-    fs::write(format!("{root}/cache"), noise(80)?)?;
-    fs::write(format!("{root}/data/uploads"), noise(40)?)?;
-    fs::write(format!("{root}/anonymous/marker"), "kept")?;
+    let root = node.root_of("shop", "web")?;
+    fs::write(root.join("cache"), noise(80)?)?;
+    fs::write(root.join("data/uploads"), noise(40)?)?;
+    fs::write(root.join("anonymous/marker"), "kept")?;
     print(node, 20)?;
     import_unused_image(node, 5)
 }
@@ -166,16 +140,12 @@ fn import_unused_image(node: &Node, megabytes: u64) -> Result<()> {
     node.host().import_probe(&file, "unused:1")
 }
 
-fn process_of_shop(node: &Node) -> Result<String> {
-    let container = node.container("shop", "web")?;
-    Ok(format!("/proc/{}", node.engine().inspect(&container.id)?["State"]["Pid"]))
-}
-
 /// Writes random letters to the log of `shop`.
 fn print(node: &Node, megabytes: u64) -> Result<()> {
     let mut text = Vec::from_iter(noise(megabytes)?.iter().map(|byte| b'a' + byte % 26));
     text.iter_mut().skip(9_999).step_by(10_000).for_each(|byte| *byte = b'\n');
-    Ok(fs::write(format!("{}/fd/1", process_of_shop(node)?), text)?)
+    let process = node.process_directory(&node.container("shop", "web")?.id)?;
+    Ok(fs::write(process.join("fd/1"), text)?)
 }
 
 fn noise(megabytes: u64) -> Result<Vec<u8>> {
@@ -272,7 +242,7 @@ fn on_a_full_disk(node: &Node, disk: &SmallDisk) -> Result<()> {
     until_true("a new container", TIMEOUT, || {
         Ok(node.containers("shop")?.iter().any(|container| container.state == "running"))
     })?;
-    let marker = format!("{}/root/anonymous/marker", process_of_shop(node)?);
+    let marker = node.root_of("shop", "web")?.join("anonymous/marker");
     fs::read(marker).context("the new container has another anonymous volume")?;
     has_size(&measure(node)?, "volume", "jaco_shop_data", 40)
 }

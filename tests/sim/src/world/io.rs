@@ -53,7 +53,8 @@ impl World {
             Io::Forward { op, to, data } => forward(self, incarnation, op, &to, data),
             Io::RequestReadIndex { op, to } => self.call(incarnation, op, &to, Call::Read),
             Io::Probe { op, to, heartbeat: beat } => {
-                let sent = self.process_mut(host).map(|own| own.outgoing_heartbeat(now, *beat));
+                let sent =
+                    self.process_mut(host).map(|own| own.member.complete_heartbeat(now, *beat));
                 self.call(incarnation, op, &to, Call::Probe(sent.unwrap_or_default()));
             }
             Io::NotifyRemoved(node) => send_removal_notice(self, host, node),
@@ -79,11 +80,7 @@ impl World {
             Io::BorrowState(peer) => health::borrow_state(self, host, &peer),
             Io::Membership(effect) => membership_effect(self, incarnation, effect),
             Io::Publish { state, .. } => publish_state(self, host, state),
-            Io::PublishLeader(leader) => {
-                if let Some(process) = self.process_mut(host) {
-                    process.leader = leader;
-                }
-            }
+            Io::PublishLeader(leader) => publish_leader(self, host, leader),
             Io::Violation { from, what } => {
                 self.violate(format!("{host} accuses raft id {from}: {what}"));
             }
@@ -114,6 +111,12 @@ impl World {
     pub(crate) fn respond(&mut self, attempt: Attempt, response: Response) {
         let delay = self.random.between(100, 3 * MILLI);
         self.after(delay, Event::ResponseArrives { attempt, response: Box::new(response) });
+    }
+}
+
+fn publish_leader(world: &mut World, host: HostId, leader: Option<NodeId>) {
+    if let Some(process) = world.process_mut(host) {
+        process.leader = leader;
     }
 }
 

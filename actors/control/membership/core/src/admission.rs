@@ -2,6 +2,7 @@
 
 use crate::messages::{AdmitRequest, LEVEL_OFFSET};
 use jaco_model::entity::{JoinToken, Node, NodeFacts, NodeStatus};
+use jaco_model::name::is_dns_label;
 use jaco_model::{ErrorCode, Fault, NodeId, NodeName, WallMs, level};
 use jaco_state::State;
 
@@ -22,23 +23,16 @@ pub fn check_request(
             .with("skew_seconds", skew / 1_000)
             .with("hint", "set the clock of the new node, for instance by NTP"));
     }
-    let recovered = state.last_recovery().map_or(0, |_| level::RECOVERY);
-    if request.level < state.feature_level().max(recovered) + LEVEL_OFFSET {
+    if request.level < level::FLOOR + LEVEL_OFFSET {
+        return Err(level::too_old("the new node", &request.version));
+    }
+    if request.level < state.feature_level() + LEVEL_OFFSET {
         let message = "the new node's daemon is older than the cluster's";
         return Err(Fault::new(ErrorCode::VersionSkew, message)
             .with("have", &request.version)
             .with("need", version));
     }
-    if is_node_name(&request.name) { Ok(()) } else { Err(bad_request("name")) }
-}
-
-/// Returns true if `name` is a single lower-case RFC 1123 label.
-fn is_node_name(name: &str) -> bool {
-    let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    (1..=63).contains(&name.len())
-        && name.bytes().all(legal)
-        && !name.starts_with('-')
-        && !name.ends_with('-')
+    if is_dns_label(&request.name) { Ok(()) } else { Err(bad_request("name")) }
 }
 
 /// Returns the error for a malformed field of the request.

@@ -1,6 +1,7 @@
 //! Entity storage: every write updates the map, its indexes and the state hash together.
 
 use crate::State;
+use crate::apply::replay;
 use crate::free_blocks::FreeBlocks;
 use crate::snapshot::{Section, SnapshotError};
 use crate::state_hash::{CLUSTER_TAG, DigestSum};
@@ -9,12 +10,13 @@ use ipnet::Ipv4Net;
 use jaco_codec::Json;
 use jaco_model::WallMs;
 use jaco_model::entity::ClusterMeta;
+use jaco_model::error::Facts;
 use std::sync::Arc;
 
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&mut WallMs);
 
 /// The place of a type in the state. The list in `entities` implements it.
-pub(crate) trait Stored: Json + PartialEq + Clone {
+pub(crate) trait Stored: Json + PartialEq + Clone + 'static {
     /// Identifies the type in the state hash. Must be unique and must never change.
     const TAG: u8;
     type Key: Ord + Clone;
@@ -26,10 +28,12 @@ pub(crate) trait Stored: Json + PartialEq + Clone {
 
 /// A record that the state stores in a map, under a key derived from the record.
 pub(crate) trait Entity: Stored {
-    /// Returns the entity's part of the state hash at a feature level. A type that contains errors
-    /// overrides this with [`DigestSum::with_errors`].
-    fn digest(&self, _level: u32) -> DigestSum {
-        DigestSum::of(Self::TAG, self)
+    /// The details of its faults that the state hash has, because rules read them.
+    const FACTS: Facts = Facts::CodeOnly;
+
+    /// Returns the entity's part of the state hash at a feature level.
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::of_entity(self, level)
     }
     /// Calls `visit` on each timestamp from the cluster's or a node's clock, so that it follows a
     /// clock that is set back.
@@ -65,7 +69,7 @@ impl Table {
             write: |state, name| Section::encode(name, E::map(state).values().map(Arc::as_ref)),
             read: |state, section| {
                 for entity in section.decode::<E>()? {
-                    state.put(entity);
+                    state.put_unchanged(entity);
                 }
                 Ok(())
             },
@@ -85,6 +89,12 @@ impl Table {
 impl State {
     /// Inserts or replaces an entity. Returns true if the state changed.
     pub(crate) fn put<E: Entity>(&mut self, entity: E) -> bool {
+        let Some(entity) = replay::as_stored(entity, self.feature_level()) else { return false };
+        self.put_unchanged(entity)
+    }
+
+    /// Like [`State::put`], for an entity that has the form of the feature level already.
+    fn put_unchanged<E: Entity>(&mut self, entity: E) -> bool {
         let key = entity.key();
         if let Some(old) = E::map(self).get(&key).cloned() {
             if *old == entity {
@@ -123,8 +133,6 @@ impl State {
             self.cluster.as_ref().is_none_or(|old| old.settings != cluster.settings);
         if has_new_settings {
             self.dashboard = crate::rules::traffic::dashboard::spec_of(&cluster.settings);
-        }
-        if has_new_settings || !is_same_level {
             self.entry_settings =
                 crate::rules::traffic::entry_settings::entry_settings_of(&cluster);
         }

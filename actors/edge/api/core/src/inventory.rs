@@ -3,7 +3,7 @@
 //! `jaco_inspect` sends these types between nodes, so their fields are a format.
 
 use jaco_endpoints::view::Warning;
-use jaco_model::data::{PathType, UntrustedDirectory};
+use jaco_model::data::{LeftVolume, PathType, UntrustedDirectory};
 use jaco_model::entity::{Ipam, Node, NodeStatus};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_queries::Writer;
@@ -57,7 +57,7 @@ pub struct Inventory {
     /// For each path that has one, such a directory at or below it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub untrusted_directories: BTreeMap<String, UntrustedDirectory>,
-    /// The real path of each source that can hold data; `None` from an older daemon.
+    /// The real path of each source that can hold data; `None` unless writers were requested.
     pub real_paths: Option<BTreeMap<String, String>>,
     pub writers: Vec<Writer>,
     /// A network that the proposed pool would hide, such as `10.70.0.0/16 on eth1`.
@@ -69,7 +69,7 @@ pub struct Inventory {
     /// The volumes that any cluster has made for the deployment, and the requested ones with their
     /// copies. Those that the state records as copies are left out.
     pub left_volumes: Vec<LeftVolume>,
-    /// `None` from an older daemon.
+    /// `None` unless requested.
     pub log_drivers: Option<LogDrivers>,
 }
 
@@ -89,24 +89,6 @@ pub struct ComposeVolume {
     pub name: String,
     pub project: String,
     pub key: String,
-}
-
-/// A volume as its host describes it, whether or not the state has a record of it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct LeftVolume {
-    /// The name in the engine.
-    pub name: String,
-    /// The compose key of a named volume.
-    pub key: Option<String>,
-    /// The service of an anonymous volume.
-    pub service: Option<String>,
-    /// The volume that a restore has made this one a copy of.
-    pub copy_of: Option<String>,
-    /// Its marker says that it does not have the current data.
-    pub is_outdated: bool,
-    /// The data epoch in its marker, or 0.
-    pub epoch: u64,
 }
 
 /// The answer of each node that was asked.

@@ -57,7 +57,7 @@ pub struct Facts {
     pub names: DnsFacts,
     /// `None` if not requested.
     pub container: Option<ContainerStatus>,
-    /// The ingress; `None` if not requested or not reported by this node's version.
+    /// The ingress; `None` if not requested.
     pub door: Option<IngressFacts>,
     /// The proxy processes, in the words of `jaco doctor`.
     pub proxy: Option<String>,
@@ -209,11 +209,9 @@ pub struct IngressFacts {
     pub https: BTreeSet<String>,
     /// Bind errors by listener, such as `http 0.0.0.0:80`.
     pub closed: BTreeMap<String, String>,
-    /// True if the routing table contains the requested host.
-    pub knows_host: bool,
     /// True if a certificate for the host is loaded.
     pub has_certificate: bool,
-    /// The node's `acme_enabled` setting; `None` if its version does not report it.
+    /// The node's `acme_enabled` setting; `None` until the daemon has read it.
     pub orders: Option<bool>,
     /// Number of available upstreams for each service of the host, keyed by
     /// `<deployment>/<service>`.

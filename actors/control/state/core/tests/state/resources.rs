@@ -88,8 +88,9 @@ pub(crate) fn with_one_of_each() -> Harness {
 fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
     let mut harness = with_one_of_each();
     let summaries = |harness: &Harness| {
-        ["shop", "blog"]
-            .map(|name| harness.state.current(&DeploymentName::from(name)).unwrap().summary.clone())
+        ["shop", "blog"].map(|name| {
+            harness.state.current(&DeploymentName::from(name)).unwrap().summary.to_string()
+        })
     };
     for (roll, expected) in [(false, "create"), (true, "change web"), (true, "change web")] {
         change(
@@ -124,7 +125,7 @@ fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
 #[test]
 fn a_rollback_restores_an_earlier_version_unless_it_was_revoked() {
     let mut harness = with_one_of_each();
-    raise_level(&mut harness, level::OBJECT_VERSIONS);
+    raise_level(&mut harness, level::FLOOR);
     let mut rotate_and_roll_back = |content: &str, revoke| {
         let (key, content) = (key(None), content.into());
         change(&mut harness, ResourceChange::RotateObject { key, content, roll: true, revoke })

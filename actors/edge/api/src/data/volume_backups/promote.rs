@@ -122,16 +122,12 @@ impl<'a> Wanted<'a> {
             self.check_lost(host)?;
         }
         let skips_jobs = request.skip_jobs;
-        let mut key = group.key.clone();
         if let Some(number) = request.copy {
-            if key.is_project() {
-                key.service = request.service.as_str().into();
-            }
+            let key = group.key.for_member(&request.service.as_str().into());
             let promotion = NewPromotion { group: key, number, node: node.clone(), skips_jobs };
             return Ok(Way::Switch(Box::new(DataChange::Promote(promotion))));
         }
-        let promotion = DataChange::PromoteStandby { group: key, skips_jobs };
-        check_level(state, &promotion)?;
+        let promotion = DataChange::PromoteStandby { group: group.key.clone(), skips_jobs };
         // The state machine names the reason why there is no standby to promote.
         if let Some(place) = state.whole_standby(&group.key) {
             if let Some(named) = node.as_ref().filter(|named| **named != place.node) {
@@ -222,12 +218,6 @@ fn former_standby_warning(work: &PromoteWork, copy: &VolumeCopy) -> Warning {
     let time = copy.data_time();
     let message = format!("copy {} is a former standby, whose data is from {time}", work.number);
     Fault::new(ErrorCode::ValidationFailed, message)
-}
-
-/// Rejects a change that the cluster is too old for. A preview of the state does not check that.
-fn check_level(state: &State, change: &DataChange) -> Result<(), Fault> {
-    let needed = command(change.clone()).describe().needs;
-    needed.map_or(Ok(()), |feature| feature.check(state.feature_level()))
 }
 
 fn advising_to_wait(refusal: Fault) -> Fault {

@@ -221,10 +221,10 @@ fn diverged_summary(world: &World) -> String {
 #[test]
 fn a_diverged_copy_is_described_with_the_time_of_the_wal() {
     let times = format!("the database of {WAL_AS_OF} and the other files of {FILES_AS_OF}");
-    let summary = diverged_summary(&after_promotion(level::WAL_TIMES, Some(WAL_AS_OF)));
+    let summary = diverged_summary(&after_promotion(level::NEWEST, Some(WAL_AS_OF)));
     assert!(summary.contains(&format!("went on with {times};")), "{summary}");
 
-    let mut world = with_standby(level::WAL_TIMES);
+    let mut world = with_standby(level::NEWEST);
     world.report_standby(StandbyReport::Diverged {
         data_as_of: FILES_AS_OF,
         wal_as_of: Some(WAL_AS_OF),
@@ -234,8 +234,8 @@ fn a_diverged_copy_is_described_with_the_time_of_the_wal() {
 }
 
 #[test]
-fn below_the_level_of_wal_times_the_time_is_a_bound() {
-    let summary = diverged_summary(&after_promotion(level::STANDBYS, None));
+fn the_time_that_level_7_has_stored_is_a_bound() {
+    let summary = diverged_summary(&after_promotion(7, None));
     assert!(summary.contains(&format!("the data of {FILES_AS_OF} or later;")), "{summary}");
 }
 

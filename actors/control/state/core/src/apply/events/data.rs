@@ -36,10 +36,7 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
             let manner = if work.cause == PromotionCause::Auto { " automatically" } else { "" };
             ("promoting", format!("promoting the standby of {group} on {host}{manner}"))
         }
-        (DataPhase::Succeeded, DataWork::Promote(work))
-            if work.sync_record.is_some()
-                && tx.state.feature_level() >= jaco_model::level::QUIET_SYNC =>
-        {
+        (DataPhase::Succeeded, DataWork::Promote(work)) if work.sync_record.is_some() => {
             let files = format!("any other files are as of {}", work.data_as_of);
             (
                 "promoted",
@@ -201,7 +198,7 @@ fn record_standby(tx: &mut Tx<'_>, group: &GroupKey, place: &StandbyPlace, to: &
 fn of_group(tx: &Tx<'_>, group: &GroupKey, to: &str, message: String) -> ClusterEvent {
     ClusterEvent {
         deployment: Some(group.deployment.clone()),
-        service: if group.is_project() { None } else { Some(group.service.clone()) },
+        service: group.owner().service().cloned(),
         ..event(tx, EventType::Deployment, to, message)
     }
 }

@@ -8,9 +8,10 @@
 
 use super::data_group::DataGroup;
 use crate::State;
+use crate::apply::replay;
 use crate::rules::deploy::instances::host_of;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{Part, PartKind, PromoteWork, Role, Slot, Unsaved, VolumeCopy};
+use jaco_model::entity::{Part, PartKind, PromoteWork, Role, Unsaved, VolumeCopy};
 use jaco_model::name::replica_in;
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,12 +62,9 @@ impl DataGroup {
             return None;
         }
         // The copy may be from before the project's group was formed or divided.
-        let replica = match copy.slot() {
-            Slot::Index(index) if self.key.is_project() => index,
-            _ => 0,
-        };
+        let replica = self.key.replica_of(&copy.slot());
         let part = Part { replica, ..copy.part.clone() };
-        let owner = replica_in(&self.key.deployment, service, &part.slot_in(&self.key));
+        let owner = replica_in(&self.key.deployment, service, &self.key.slot_of(replica));
         Some((part, DataSource::Anonymous(owner))).filter(is_named)
     }
 }
@@ -110,7 +108,7 @@ impl State {
     /// Returns true for a copy of a volume that a deployment has left when it was deleted. It belongs
     /// to whichever one mounts that volume now. The same host path may be other data on each node.
     fn is_inherited(&self, copy: &VolumeCopy) -> bool {
-        self.feature_level() >= jaco_model::level::RENAMED_COPIES
+        !self.predates(replay::RENAMED_COPIES)
             && copy.role.is_set_aside()
             && !copy.is_directory()
             && !self.deployments.contains_key(&copy.group.deployment)
