@@ -40,11 +40,7 @@ impl EffectRouter {
     /// the log, because older versions cannot read past it.
     pub(crate) fn complete_raise(&self, envelope: &Envelope) -> Result<Option<Envelope>, Fault> {
         let Command::RaiseFeatureLevel { level, .. } = envelope.command else { return Ok(None) };
-        if self.state.supported_level() < level {
-            // The state machine names the members that run an older version.
-            let index = self.state.applied_index + 1;
-            jaco_state::apply(&mut self.state.clone(), index, envelope).result?;
-        }
+        self.state.check_member_versions(level)?;
         if !(self.leads && self.state.starts_listing_keys(level)) {
             return Ok(None);
         }

@@ -18,7 +18,7 @@ use super::{Tx, replay};
 use jaco_model::command::{InitCluster, Reply};
 use jaco_model::entity::{AuditType, ClusterMeta, Ipam, Node, SecretSetting};
 use jaco_model::event::Event;
-use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_model::{ErrorCode, Fault, NodeId};
 use node::invalid;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,12 +74,7 @@ pub(super) fn raise_feature_level(
     keys: &BTreeMap<NodeId, String>,
 ) -> Result<Reply, Fault> {
     let cluster = tx.cluster()?;
-    let old: Vec<&str> = tx.state.members_below(level).map(|node| node.name.as_str()).collect();
-    if !old.is_empty() {
-        let version = level::first_version(level);
-        let message = format!("{} must run {version} or newer first", old.join(", "));
-        return Err(Fault::new(ErrorCode::VersionSkew, message).with("hosts", old.join(",")));
-    }
+    tx.state.check_member_versions(level)?;
     if level > cluster.feature_level {
         replay::list_member_keys(tx, level, keys)?;
         let old_level = cluster.feature_level;

@@ -2,7 +2,7 @@
 
 use crate::State;
 use jaco_model::entity::Node;
-use jaco_model::level;
+use jaco_model::{ErrorCode, Fault, level};
 
 impl State {
     /// Returns the active feature level.
@@ -19,6 +19,20 @@ impl State {
     pub fn members_below(&self, level: u32) -> impl Iterator<Item = &Node> {
         let nodes = self.nodes.values().map(AsRef::as_ref);
         nodes.filter(move |node| level::of_version(&node.facts.version) < level)
+    }
+
+    /// Checks that the version of every member supports a raise to `level`.
+    ///
+    /// # Errors
+    /// Names the members that run an older version. Levels 1 and 5 hash the words of this refusal.
+    pub fn check_member_versions(&self, level: u32) -> Result<(), Fault> {
+        let old: Vec<&str> = self.members_below(level).map(|node| node.name.as_str()).collect();
+        if old.is_empty() {
+            return Ok(());
+        }
+        let version = level::first_version(level);
+        let message = format!("{} must run {version} or newer first", old.join(", "));
+        Err(Fault::new(ErrorCode::VersionSkew, message).with("hosts", old.join(",")))
     }
 
     /// Returns the highest level that all nodes support.
