@@ -16,7 +16,7 @@
 //! | `faults` | the parts of stored faults that a level hashes | the state hash |
 //! | `raise` | the records that a raise adds, because lower levels lack them | every raise |
 //! | `rules` | the old variants of rules | the rule that has replaced each |
-//! | `levels` | the rules that a level lacks altogether | those rules, through [`State::predates`] |
+//! | `levels` | the first level of each rule and field | the files above, and rules through [`State::predates`] |
 //!
 //! Today's rules thus compute today's result, and this module reduces it afterwards where that is
 //! possible. To read a rule as it works today, take `predates` as false, and skip the other calls.

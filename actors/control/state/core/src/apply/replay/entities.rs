@@ -3,7 +3,12 @@
 //! Each row names the first level that has the field. The field is unset in every state below
 //! that level, so the rules that read it need no gate.
 
-use super::sentences;
+use super::{
+    ALERT_EVENTS, ENGINE_TIMES, ENTRY_EVENTS, EVENTS, FILE_TIMES, FIRST_APPLY, INCIDENT_CAUSES,
+    INVENTORY, LOG_ERASURES, MEMORY_KILLS, OBJECT_VERSIONS, PREVENTIVE_SWITCHOVERS, RECEIPTS,
+    REPORTED_VOLUMES, RETIRED_SERVICES, RETRIES, REVISION_USERS, ROLLED_BACK_IMAGES, ROUTE_PORTS,
+    SLOT_ADDRESSES, TYPED_FAULTS, UNSAVED_DATA, UPGRADE_EVENTS, sentences,
+};
 use crate::{LogErasure, RequestRecord};
 use jaco_model::command::Reply;
 use jaco_model::entity::{
@@ -29,14 +34,15 @@ pub(crate) fn as_stored<E: Any>(mut entity: E, level: u32) -> Option<E> {
 fn first_level_of(entity: &dyn Any) -> u32 {
     if let Some(event) = entity.downcast_ref::<ClusterEvent>() {
         match (event.kind, event.to.as_str()) {
-            (EventType::Alert, _) => 9,
-            (EventType::Node, "upgraded" | "downgraded" | "level_raised" | "entry_moved") => 8,
-            _ => 6,
+            (EventType::Alert, _) => ALERT_EVENTS,
+            (EventType::Node, "upgraded" | "downgraded" | "level_raised") => UPGRADE_EVENTS,
+            (EventType::Node, "entry_moved") => ENTRY_EVENTS,
+            _ => EVENTS,
         }
     } else if entity.is::<LogErasure>() {
-        8
+        LOG_ERASURES
     } else if entity.is::<SlotAddress>() {
-        5
+        SLOT_ADDRESSES
     } else {
         0
     }
@@ -44,43 +50,43 @@ fn first_level_of(entity: &dyn Any) -> u32 {
 
 fn reduce(entity: &mut dyn Any, level: u32) {
     if let Some(node) = entity.downcast_mut::<Node>() {
-        unset_below(6, level, &mut node.engine_since);
-        unset_below(8, level, &mut node.drains_data);
+        unset_below(ENGINE_TIMES, level, &mut node.engine_since);
+        unset_below(PREVENTIVE_SWITCHOVERS, level, &mut node.drains_data);
     } else if let Some(deployment) = entity.downcast_mut::<Deployment>() {
-        unset_below(8, level, &mut deployment.retired);
-        unset_below(8, level, &mut deployment.former_homes);
-        unset_below(8, level, &mut deployment.rolled_back_images);
-        unset_below(9, level, &mut deployment.first_applied_at);
+        unset_below(RETIRED_SERVICES, level, &mut deployment.retired);
+        unset_below(RETIRED_SERVICES, level, &mut deployment.former_homes);
+        unset_below(ROLLED_BACK_IMAGES, level, &mut deployment.rolled_back_images);
+        unset_below(FIRST_APPLY, level, &mut deployment.first_applied_at);
     } else if let Some(revision) = entity.downcast_mut::<RevisionRecord>() {
-        unset_below(5, level, &mut revision.failure);
-        unset_below(6, level, &mut revision.os_user);
-        unset_below(6, level, &mut revision.file_times);
+        unset_below(RETRIES, level, &mut revision.failure);
+        unset_below(REVISION_USERS, level, &mut revision.os_user);
+        unset_below(FILE_TIMES, level, &mut revision.file_times);
         sentences::word_summary(&mut revision.summary, level);
     } else if let Some(rekey) = entity.downcast_mut::<Rekey>() {
         rekey.warnings.iter_mut().for_each(sentences::word_warning);
     } else if let Some(request) = entity.downcast_mut::<RequestRecord>() {
-        unset_below(6, level, &mut request.receipt);
+        unset_below(RECEIPTS, level, &mut request.receipt);
     } else if let Some(object) = entity.downcast_mut::<Object>() {
-        unset_below(6, level, &mut object.earlier);
+        unset_below(OBJECT_VERSIONS, level, &mut object.earlier);
     } else if let Some(copy) = entity.downcast_mut::<VolumeCopy>() {
-        unset_below(7, level, &mut copy.unsaved);
-        unset_below(7, level, &mut copy.is_expired);
+        unset_below(UNSAVED_DATA, level, &mut copy.unsaved);
+        unset_below(UNSAVED_DATA, level, &mut copy.is_expired);
     } else if let Some(standby) = entity.downcast_mut::<Standby>() {
-        unset_below(8, level, &mut standby.held_down_at);
+        unset_below(PREVENTIVE_SWITCHOVERS, level, &mut standby.held_down_at);
     } else if let Some(incident) = entity.downcast_mut::<Incident>() {
-        unset_below(8, level, &mut incident.causes);
+        unset_below(INCIDENT_CAUSES, level, &mut incident.causes);
     } else if let Some(event) = entity.downcast_mut::<ClusterEvent>() {
-        unset_below(8, level, &mut event.run);
+        unset_below(TYPED_FAULTS, level, &mut event.run);
     }
 }
 
 /// Reduces the status that a node has reported. Events and the history of the slot are derived from
 /// it, so this cannot wait until the instance is stored.
 pub(crate) fn reduce_status(status: &mut InstanceStatus, level: u32) {
-    unset_below(7, level, &mut status.memory_killed_at);
-    unset_below(8, level, &mut status.route_ports);
-    unset_below(9, level, &mut status.has_anonymous_volumes);
-    unset_below(9, level, &mut status.mounts);
+    unset_below(MEMORY_KILLS, level, &mut status.memory_killed_at);
+    unset_below(ROUTE_PORTS, level, &mut status.route_ports);
+    unset_below(REPORTED_VOLUMES, level, &mut status.has_anonymous_volumes);
+    unset_below(INVENTORY, level, &mut status.mounts);
 }
 
 fn unset_below<T: Default>(first_level: u32, level: u32, field: &mut T) {
@@ -92,7 +98,7 @@ fn unset_below<T: Default>(first_level: u32, level: u32, field: &mut T) {
 /// Returns a reply as `level` stores it for retries.
 pub(crate) fn as_replied(reply: Reply, level: u32) -> Reply {
     match reply {
-        Reply::Stored { .. } if level < 6 => Reply::Done,
+        Reply::Stored { .. } if level < RECEIPTS => Reply::Done,
         other => other,
     }
 }

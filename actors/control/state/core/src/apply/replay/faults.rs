@@ -3,7 +3,7 @@
 //! Levels 1 and 5 hash each fault whole. Later ones reduce those that are listed here, and still hash
 //! the others whole. Of those others, the state machine words only a follow's failure to start backups.
 
-use super::HASHED_ERROR_CODES;
+use super::{HASHED_ERROR_CODES, TYPED_FAULTS};
 use crate::RequestRecord;
 use jaco_model::Fault;
 use jaco_model::entity::{
@@ -12,9 +12,6 @@ use jaco_model::entity::{
 };
 use jaco_model::error::Facts;
 use std::any::Any;
-
-/// The state hash has the details of stored errors by which the state decides.
-const TYPED_FAULTS: u32 = 8;
 
 /// Returns an entity in the form that `level` hashes.
 pub(crate) fn as_hashed<E: Any>(mut entity: E, level: u32) -> E {

@@ -1,4 +1,5 @@
-//! The rules that have begun with a feature level up to the floor. Each constant is that level.
+//! The rules and fields that have begun with a feature level up to the floor. Each constant is that
+//! level.
 
 /// Replicas take the lowest free index, volumes record their slot, and a drain respects host paths.
 pub(crate) const INDEX_REUSE: u32 = 5;
@@ -12,14 +13,23 @@ pub(crate) const LIVENESS_TIMES: u32 = 5;
 /// The hint for an exhausted pool says how to grow it.
 pub(crate) const POOL_GROWTH: u32 = 5;
 
-/// An apply or a restart resumes a paused rollout.
+/// A revision records its failure, and an apply or a restart resumes a paused rollout.
 pub(crate) const RETRIES: u32 = 5;
+
+/// Slots have virtual addresses.
+pub(crate) const SLOT_ADDRESSES: u32 = 5;
 
 /// A volume with a `device` can get other options.
 pub(crate) const DEVICE_CHANGES: u32 = 6;
 
+/// A node records the time at which its engine has stopped or resumed responding.
+pub(crate) const ENGINE_TIMES: u32 = 6;
+
 /// The state has events.
 pub(crate) const EVENTS: u32 = 6;
+
+/// A revision records the times of its files.
+pub(crate) const FILE_TIMES: u32 = 6;
 
 /// Only the code of a stored error enters the state hash, and not its message and details.
 pub(crate) const HASHED_ERROR_CODES: u32 = 6;
@@ -39,6 +49,18 @@ pub(crate) const LEFTOVERS: u32 = 6;
 /// Missing volumes, adopted ones and those of a removed node are remembered as such.
 pub(crate) const LOST_DATA: u32 = 6;
 
+/// Members are admitted by their keys.
+pub(crate) const MEMBER_KEYS: u32 = 6;
+
+/// A secret or config records the numbers of its earlier versions.
+pub(crate) const OBJECT_VERSIONS: u32 = 6;
+
+/// A stored result has the receipt of its request, and a secret or config that was stored.
+pub(crate) const RECEIPTS: u32 = 6;
+
+/// A revision records the local user who has created it.
+pub(crate) const REVISION_USERS: u32 = 6;
+
 /// Snapshots omit empty sections.
 pub(crate) const SPARSE_SNAPSHOTS: u32 = 6;
 
@@ -54,6 +76,9 @@ pub(crate) const CAUSES_OF_ENDS: u32 = 7;
 /// A restore outlasts the drain of its node, and refuses one that would keep its services stopped.
 pub(crate) const DRAINED_RESTORES: u32 = 7;
 
+/// An instance records the last kill of one of its processes for lack of memory.
+pub(crate) const MEMORY_KILLS: u32 = 7;
+
 /// Data can move, and the constraints of its services follow a switch.
 pub(crate) const MOVES: u32 = 7;
 
@@ -62,6 +87,9 @@ pub(crate) const MOVING_RUNS: u32 = 7;
 
 /// A switch moves the records of all local volumes that its slots mount, or is refused.
 pub(crate) const MOVING_VOLUMES: u32 = 7;
+
+/// The summary of a revision says "change settings of" instead of "adjust".
+pub(crate) const PLAIN_WORDS: u32 = 7;
 
 /// Changing when a privileged service runs needs the privileged right.
 pub(crate) const PRIVILEGED_TIMING: u32 = 7;
@@ -84,10 +112,14 @@ pub(crate) const SECRET_SETTINGS: u32 = 7;
 /// A stop also cancels the runs that have outlived their schedule or service, or an earlier stop.
 pub(crate) const STOPPED_RUNS: u32 = 7;
 
+/// A backup target can get another URL.
+pub(crate) const TARGET_MOVES: u32 = 7;
+
 /// The report of an unclean stop is an event, and no fault of the instance.
 pub(crate) const UNCLEAN_STOPS: u32 = 7;
 
-/// A copy with unsaved files does not expire. Before, only the leader holds back its expiry.
+/// A copy records its unsaved files and its expiry, and does not expire with such files. Before,
+/// only the leader holds back its expiry.
 pub(crate) const UNSAVED_DATA: u32 = 7;
 
 /// A scheduled run that still waits takes each new revision of its deployment.
@@ -96,20 +128,58 @@ pub(crate) const UPDATED_WAITING_RUNS: u32 = 7;
 /// A followed image that would cost data, or that was rolled back, waits for an approval.
 pub(crate) const APPROVALS: u32 = 8;
 
+/// A move of the entry is an event.
+pub(crate) const ENTRY_EVENTS: u32 = 8;
+
 /// A retired standby is removed early if it is a duplicate, and its refreshes do not stop its expiry.
 pub(crate) const FORMER_STANDBYS: u32 = 8;
 
-/// The current revision also lists the anonymous volumes of the containers that it keeps.
+/// An incident records its causes.
+pub(crate) const INCIDENT_CAUSES: u32 = 8;
+
+/// A deletion with volumes is recorded, so that the nodes erase the kept logs.
+pub(crate) const LOG_ERASURES: u32 = 8;
+
+/// A node records a drain with data, and a standby the hold of a flapping primary.
+pub(crate) const PREVENTIVE_SWITCHOVERS: u32 = 8;
+
+/// A deployment records its removed services and the former nodes of its slots. Its current revision
+/// also lists the anonymous volumes of the containers that it keeps.
 pub(crate) const RETIRED_SERVICES: u32 = 8;
+
+/// A deployment records the images that a user has rolled back.
+pub(crate) const ROLLED_BACK_IMAGES: u32 = 8;
+
+/// An instance records the state of the ports that its routes lead to.
+pub(crate) const ROUTE_PORTS: u32 = 8;
 
 /// The standby that a move leaves behind has an unknown age until its next refresh.
 pub(crate) const STANDBY_AGES: u32 = 8;
 
+/// The state hash has the details of stored errors by which the state decides, and the event of a run
+/// names that run in a field.
+pub(crate) const TYPED_FAULTS: u32 = 8;
+
+/// A new version of a node is an event, and so is a raise of the level.
+pub(crate) const UPGRADE_EVENTS: u32 = 8;
+
 /// A diverged copy records the times of the data that has replaced it.
 pub(crate) const WAL_TIMES: u32 = 8;
 
+/// The beginning and the end of an alert are events.
+pub(crate) const ALERT_EVENTS: u32 = 9;
+
+/// A deployment keeps the time of its first revision.
+pub(crate) const FIRST_APPLY: u32 = 9;
+
+/// An instance records the mounts of its container.
+pub(crate) const INVENTORY: u32 = 9;
+
 /// The approval of a privileged service's image needs the privileged right.
 pub(crate) const ITEMISED_APPROVALS: u32 = 9;
+
+/// The summary of a revision names the beginning and the end of a maintenance.
+pub(crate) const MAINTENANCE_SUMMARIES: u32 = 9;
 
 /// A move waits while its new node repairs its firewall.
 pub(crate) const PATIENT_MOVES: u32 = 9;

@@ -1,5 +1,6 @@
 //! The records that the raise of the feature level adds, because lower levels do not write them.
 
+use super::MEMBER_KEYS;
 use crate::State;
 use crate::apply::Tx;
 use crate::apply::data::volume;
@@ -9,9 +10,6 @@ use jaco_model::entity::{Desired, Instance, Node, NodeStatus};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use std::collections::BTreeMap;
-
-/// Members are admitted by [`Node::key`].
-const MEMBER_KEYS: u32 = 6;
 
 /// Adds the times of down nodes, the owners of volumes, the addresses of slots and the runs of open
 /// jobs. The new level must be stored already. Every release does this at each raise.

@@ -1,14 +1,11 @@
 //! The variants of rules that earlier feature levels have. From its level on, each has no effect.
 
-use super::{INDEX_REUSE, LASTING_COMPLETION, LOST_DATA, REPORTED_VOLUMES};
+use super::{INDEX_REUSE, LASTING_COMPLETION, LOST_DATA, REPORTED_VOLUMES, TARGET_MOVES};
 use crate::State;
 use jaco_model::entity::{BackupTarget, Slot, Volume};
 use jaco_model::name::repository;
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault};
-
-/// A backup target can get another URL.
-const TARGET_MOVES: u32 = 7;
 
 /// Returns true if a removed slot never comes back, so that its generations need no record.
 pub(crate) fn is_used_once(state: &State, slot: &Slot) -> bool {

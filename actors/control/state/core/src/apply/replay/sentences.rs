@@ -1,7 +1,7 @@
 //! The sentences that earlier feature levels have in the state hash. They must never change, even
 //! where they repeat today's words.
 
-use super::HASHED_ERROR_CODES;
+use super::{HASHED_ERROR_CODES, MAINTENANCE_SUMMARIES, PLAIN_WORDS};
 use crate::State;
 use jaco_model::entity::{RekeyWarning, RevisionChange, RevisionSummary};
 use jaco_model::{Fault, ServiceName};
@@ -24,10 +24,12 @@ fn phrase_of(change: &RevisionChange, level: u32) -> Option<String> {
         RevisionChange::Restored(revision) => format!("restore revision {revision}"),
         RevisionChange::Added(services) => listing("add", services),
         RevisionChange::Replaced(services) => listing("change", services),
-        RevisionChange::Adjusted(services) if level < 7 => listing("adjust", services),
+        RevisionChange::Adjusted(services) if level < PLAIN_WORDS => listing("adjust", services),
         RevisionChange::Adjusted(services) => listing("change settings of", services),
         RevisionChange::Removed(services) => listing("remove", services),
-        RevisionChange::MaintenanceBegun | RevisionChange::MaintenanceEnded if level < 9 => {
+        RevisionChange::MaintenanceBegun | RevisionChange::MaintenanceEnded
+            if level < MAINTENANCE_SUMMARIES =>
+        {
             return None;
         }
         RevisionChange::MaintenanceBegun => "begin maintenance".to_owned(),
