@@ -8,7 +8,7 @@
 //!                                  down
 //! ```
 
-use super::node::{invalid, unknown_node};
+use super::node::{check_not_leaving, invalid, unknown_node};
 use crate::apply::data::{directories, lost_data, pinned, volume};
 use crate::apply::deploy::report::end_instance;
 use crate::apply::deploy::restart;
@@ -167,10 +167,7 @@ pub(in crate::apply) fn rejoin(
     raft_id: u64,
 ) -> Result<Reply, Fault> {
     let Some(member) = tx.state.nodes.get(id).cloned() else { return Err(unknown_node(id)) };
-    if member.leaving.is_some() {
-        let message = format!("node {} is being removed", member.name);
-        return Err(Fault::new(ErrorCode::Conflict, message).with("operation", "remove"));
-    }
+    check_not_leaving(&member)?;
     if member.raft_id != old_raft_id {
         return retry_rejoin(tx, &member, old_raft_id);
     }

@@ -5,7 +5,7 @@ use super::membership;
 use crate::apply::Tx;
 use crate::apply::traffic::address;
 use jaco_model::command::{DaemonRestart, NodeEvent, Reply};
-use jaco_model::entity::{BrokenPath, Defect, Defects, NodeFacts, NodeStatus};
+use jaco_model::entity::{BrokenPath, Defect, Defects, Node, NodeFacts, NodeStatus};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,6 +114,15 @@ pub(in crate::apply) fn record_node_event(
 pub(in crate::apply) fn unknown_node(id: &NodeId) -> Fault {
     let message = format!("node {id} is not a member");
     Fault::new(ErrorCode::NotFound, message).about_node().with_name(id)
+}
+
+/// Refuses a change of a member that is being removed.
+pub(super) fn check_not_leaving(member: &Node) -> Result<(), Fault> {
+    if member.leaving.is_none() {
+        return Ok(());
+    }
+    let message = format!("node {} is being removed", member.name);
+    Err(Fault::new(ErrorCode::Conflict, message).with("operation", "remove"))
 }
 
 /// Builds a `validation_failed` error.

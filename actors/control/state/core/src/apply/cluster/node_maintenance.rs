@@ -1,13 +1,13 @@
 //! Node maintenance commands: cordon, uncordon, drain and labels.
 
-use super::node::{invalid, unknown_node};
+use super::node::{check_not_leaving, invalid, unknown_node};
 use crate::apply::Tx;
 use crate::apply::data::moves::{self, CheckedMove};
 use crate::apply::data::pinned;
 use jaco_model::command::{NewMove, NodeAction, Reply};
 use jaco_model::entity::{AuditType, Drain, Node};
 use jaco_model::event::Event;
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::{Fault, NodeId};
 
 /// Maximum size of a label's key or value, in bytes.
 const LABEL_MAX: usize = 253;
@@ -18,10 +18,7 @@ pub(in crate::apply) fn manage(
     action: &NodeAction,
 ) -> Result<Reply, Fault> {
     let Some(member) = tx.state.nodes.get(id).cloned() else { return Err(unknown_node(id)) };
-    if member.leaving.is_some() {
-        let message = format!("node {} is being removed", member.name);
-        return Err(Fault::new(ErrorCode::Conflict, message).with("operation", "remove"));
-    }
+    check_not_leaving(&member)?;
     let mut node: Node = member.as_ref().clone();
     let mut facts = vec![("host", node.name.to_string())];
     let event = match action {

@@ -132,8 +132,7 @@ fn source_lost(state: &State, group: &DataGroup, node: &NodeId) -> Fault {
     let message = format!("{key} cannot move: its data is on {host}, {fate}");
     let restore = state.command_for_group("restore", key);
     let hint = if state.whole_standby(key).is_some() {
-        let promote =
-            if key.is_project() { group.promote_command() } else { format!("jaco promote {key}") };
+        let promote = group.promote_command();
         format!("bring {host} back; without it, `{promote}` goes on from the standby")
     } else {
         format!(

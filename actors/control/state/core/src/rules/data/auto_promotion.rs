@@ -116,7 +116,6 @@ impl State {
                 .or_else(|| self.obstacle_of_age(group, standby));
         };
         self.obstacle_after_loss(group, standby, &lost)
-            .or_else(|| self.obstacle_of_sync(group))
             .or_else(|| self.obstacle_of_age(group, standby))
             .or_else(|| standby.auto_fault.clone().map(AutoObstacle::from_stored))
     }

@@ -4,7 +4,7 @@
 use crate::{State, host_of, target_hash, wanted_count};
 use jaco_model::entity::{Desired, Instance, NodeStatus, Replica, Slot};
 
-/// Returns the reason for the retirement of an instance. From feature level 7, runs store it too.
+/// Returns the reason for the retirement of an instance. Runs store it too.
 pub fn why_retired(state: &State, instance: &Instance) -> String {
     if let Some(cause) = state.stop_cause(instance) {
         return cause.message.clone();
