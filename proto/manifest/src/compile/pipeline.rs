@@ -84,7 +84,7 @@ pub(crate) fn compile_documents(
         name: &name,
         networks: &declared,
         volumes: &volumes,
-        has_project_keys: keys.location().is_some(),
+        has_project_keys: !keys.is_empty(),
     };
     let mut specs = resolve_services(cx, &services, &declarations);
     templates::mark_mounts(&input.cluster, &drafts, &volumes, &mut specs);

@@ -53,9 +53,8 @@ impl ProjectKeys {
         }
     }
 
-    pub(crate) fn location(&self) -> Option<&Location> {
-        let standby = self.standby.as_ref().map(|standby| &standby.location);
-        standby.or(self.backup.as_ref().map(|backup| &backup.location))
+    pub(crate) fn is_empty(&self) -> bool {
+        self.standby.is_none() && self.backup.is_none()
     }
 }
 
@@ -75,7 +74,7 @@ pub(crate) fn resolve(
     services: &Services<'_>,
 ) {
     shared_volumes::keep(input, spec);
-    if keys.location().is_none() {
+    if keys.is_empty() {
         for location in services.iter().filter_map(|draft| draft.options.separate.as_ref()) {
             cx.warn(location, "ignored: the project has no top-level standby or backup");
         }
