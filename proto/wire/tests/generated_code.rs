@@ -31,14 +31,16 @@ fn assert_current(checked_in: &Path, source: &str, includes: &[PathBuf]) {
     let mut generator = prost_generator::Config::new();
     generator.out_dir(directory.path()).disable_comments(["."]).compile_fds(descriptors).unwrap();
     let generated = fs::read(directory.path().join(checked_in.file_name().unwrap())).unwrap();
-    if env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(checked_in, &generated).unwrap();
+    // Cargo rebuilds the workspace after any write, even of the same bytes.
+    if fs::read(checked_in).is_ok_and(|stored| stored == generated) {
+        return;
     }
     assert!(
-        fs::read(checked_in).unwrap() == generated,
+        env::var_os("UPDATE_GOLDEN").is_some(),
         "{} differs from {source}; run this test with UPDATE_GOLDEN=1",
         checked_in.display()
     );
+    fs::write(checked_in, &generated).unwrap();
 }
 
 /// Returns the directories in which cargo keeps these dependencies.
