@@ -1,6 +1,6 @@
 //! Encodes commands as log entries and decodes them.
 
-use jaco_model::command::{Command, Envelope, Receipt};
+use jaco_model::command::{ApplyDeployment, Command, Envelope, Receipt};
 use jaco_model::{Identity, RequestId, TokenId, TraceContext, WallMs};
 use jaco_wire::{EntryHeader, decode_entry, encode_entry};
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ pub const ENTRY_MAX: usize = 1 << 20;
 
 /// The body of an entry; the rest of the envelope is its header.
 #[derive(Serialize, Deserialize)]
-struct Body<'a> {
+struct Body<'a, C> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     os_user: Option<Cow<'a, str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -21,7 +21,14 @@ struct Body<'a> {
     /// A `traceparent`. It needs no feature level, because a member that ignores it has the same state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     trace: Option<String>,
-    command: Cow<'a, Command>,
+    command: C,
+}
+
+/// Has the encoding of [`Command::Apply`], and only borrows its payload.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case", tag = "type")]
+enum BorrowedCommand<'a> {
+    Apply(&'a ApplyDeployment),
 }
 
 /// Encodes an envelope in the format of the feature level `level`.
@@ -52,18 +59,18 @@ pub fn encode_at(
         token: envelope.token.as_ref().map(Cow::Borrowed),
         receipt: envelope.receipt.as_ref().map(Cow::Borrowed),
         trace: envelope.trace.as_ref().map(TraceContext::to_string),
-        command: Cow::Borrowed(&envelope.command),
+        command: &envelope.command,
     };
     encode_entry(&header, &body, level)
 }
 
-/// Returns the least size of an entry with this command. Its envelope adds a few hundred bytes.
+/// Returns the least size of an entry with this apply. Its envelope adds a few hundred bytes.
 ///
 /// # Errors
 /// As for [`encode`].
-pub fn least_size(command: &Command) -> Result<usize, jaco_wire::Error> {
+pub fn least_size(apply: &ApplyDeployment) -> Result<usize, jaco_wire::Error> {
     let header = EntryHeader { request_id: [0; 16], at_ms: 0, identity: String::new() };
-    let command = Cow::Borrowed(command);
+    let command = BorrowedCommand::Apply(apply);
     let body = Body { os_user: None, token: None, receipt: None, trace: None, command };
     Ok(encode_entry(&header, &body, 0)?.len())
 }
@@ -73,7 +80,7 @@ pub fn least_size(command: &Command) -> Result<usize, jaco_wire::Error> {
 /// # Errors
 /// If the entry is malformed or has an unknown format.
 pub fn decode(bytes: &[u8]) -> Result<Envelope, jaco_wire::Error> {
-    let (header, body): (EntryHeader, Body<'_>) = decode_entry(bytes)?;
+    let (header, body): (EntryHeader, Body<'_, Command>) = decode_entry(bytes)?;
     Ok(Envelope {
         request_id: RequestId(u128::from_be_bytes(header.request_id)),
         at: WallMs(header.at_ms),
@@ -82,7 +89,7 @@ pub fn decode(bytes: &[u8]) -> Result<Envelope, jaco_wire::Error> {
         token: body.token.map(Cow::into_owned),
         receipt: body.receipt.map(Cow::into_owned),
         trace: body.trace.as_deref().and_then(TraceContext::parse),
-        command: body.command.into_owned(),
+        command: body.command,
     })
 }
 

@@ -4,12 +4,12 @@
 
 use crate::argument_limits::KIB;
 use jaco_codec::entry::{ENTRY_MAX, least_size};
-use jaco_model::command::{ApplyDeployment, Command};
+use jaco_model::command::ApplyDeployment;
 use jaco_model::{ErrorCode, Fault};
 
 pub(crate) fn check(apply: &ApplyDeployment) -> Result<(), Fault> {
-    let size = least_size(&Command::Apply(Box::new(apply.clone())))
-        .map_err(|error| Fault::new(ErrorCode::Internal, error.to_string()))?;
+    let size =
+        least_size(apply).map_err(|error| Fault::new(ErrorCode::Internal, error.to_string()))?;
     if size <= ENTRY_MAX {
         return Ok(());
     }

@@ -3,8 +3,8 @@
 use crate::World;
 use crate::states::state_at;
 use jaco_fixtures as fixtures;
-use jaco_model::command::{Command, LeaderLoss};
-use jaco_model::{ErrorCode, WallMs, level};
+use jaco_model::command::{Command, Envelope, LeaderLoss};
+use jaco_model::{ErrorCode, Identity, WallMs, level};
 
 #[test]
 fn nothing_is_written_that_an_older_member_would_not_understand() {
@@ -46,4 +46,13 @@ fn a_rekey_enters_the_log_only_after_the_removals_before_it() {
 #[test]
 fn raft_takes_the_largest_entry_that_an_apply_allows() {
     assert_eq!(jaco_raft_core::Limits::default().command_max, jaco_codec::entry::ENTRY_MAX);
+}
+
+#[test]
+fn the_least_size_of_an_apply_is_that_of_its_entry_in_an_empty_envelope() {
+    let apply = fixtures::apply_request(fixtures::deployment("shop", &[]));
+    let size = jaco_codec::entry::least_size(&apply).unwrap();
+    let offline = Envelope::offline(WallMs(0), Command::Apply(Box::new(apply)));
+    let envelope = Envelope { identity: Identity::from(""), ..offline };
+    assert_eq!(size, jaco_codec::entry::encode(&envelope, 0).unwrap().len());
 }
