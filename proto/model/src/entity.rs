@@ -55,7 +55,7 @@ pub use approval::{Approval, Consent};
 pub use audit::{AuditEvent, AuditType};
 pub use broken_path::{BrokenPath, NodePaths, PathTraffic};
 pub use certificate::{
-    Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,
+    Certificate, CertificateFailure, FailureClass, IssuedCertificate, RenewalAdvice, RenewalWindow,
 };
 pub use cluster_backup::{ClusterBackup, FailedBackup};
 pub use crashes::{Crash, Crashes};

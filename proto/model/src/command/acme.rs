@@ -2,7 +2,7 @@
 
 use super::{KeyChangeStep, RevocationStep};
 use crate::WallMs;
-use crate::entity::{CaClockSkew, CaKind, RenewalAdvice};
+use crate::entity::{CaClockSkew, CaKind, FailureClass, RenewalAdvice};
 use crate::spec::{Challenge, SecretText};
 use serde::{Deserialize, Serialize};
 
@@ -134,8 +134,7 @@ pub enum AcmeChange {
         domain: String,
         /// `None` if the order had no URL yet.
         order: Option<String>,
-        /// See [`crate::entity::CertificateFailure::class`].
-        class: String,
+        class: FailureClass,
         /// Human-readable description.
         detail: String,
         retry_at: WallMs,

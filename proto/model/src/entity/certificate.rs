@@ -1,8 +1,8 @@
 //! ACME certificates by domain, with their renewal information and last failure.
 
 use super::CaKind;
-use crate::WallMs;
 use crate::spec::SecretText;
+use crate::{WallMs, open_enum};
 use serde::{Deserialize, Serialize};
 
 /// The certificate state of a domain. It can exist before a certificate is issued.
@@ -78,9 +78,7 @@ pub struct RenewalWindow {
 pub struct CertificateFailure {
     /// State of the order that failed.
     pub stage: String,
-    /// One of `preflight`, `validation`, `dns`, `rate_limited`, `timeout`, `account_lost`,
-    /// `order_lost`, `already_replaced`, `operator` or `refused`.
-    pub class: String,
+    pub class: FailureClass,
     /// The error message from the CA or the network.
     pub detail: String,
     /// Number of consecutive failures.
@@ -88,4 +86,26 @@ pub struct CertificateFailure {
     /// Time of the first of these failures.
     pub since: WallMs,
     pub retry_at: WallMs,
+}
+
+open_enum! {
+    /// The cause of a failed order, which decides when the next one starts.
+    pub enum FailureClass {
+        /// The domain has failed the checks that precede an order.
+        Preflight = "preflight",
+        /// The CA could not validate the challenge.
+        Validation = "validation",
+        /// The record of a DNS-01 challenge could not be published.
+        Dns = "dns",
+        RateLimited = "rate_limited",
+        Timeout = "timeout",
+        /// The CA no longer accepts the account.
+        AccountLost = "account_lost",
+        /// The CA no longer has the order, or its result does not match the request.
+        OrderLost = "order_lost",
+        /// The CA has rejected the name or the account, and the operator must correct that.
+        Operator = "operator",
+        /// Any other error of the CA.
+        Refused = "refused",
+    }
 }

@@ -7,7 +7,7 @@ use super::in_flight::{Subject, Waiting};
 use super::schedule;
 use jaco_kit_core::Now;
 use jaco_model::command::AcmeChange;
-use jaco_model::entity::{AcmeAccount, AcmeOrder, OrderState};
+use jaco_model::entity::{AcmeAccount, AcmeOrder, FailureClass, OrderState};
 use jaco_model::spec::Challenge;
 use jaco_model::{NodeId, WallMs};
 use jaco_state::{DesiredCertificate, Wildcards, acme_domains, needs_acme_sweep, token_expires_at};
@@ -123,11 +123,11 @@ impl AcmeCore {
         let limit = schedule::after(live.started_at, ORDER_TIMEOUT);
         if self.wall(now) >= limit {
             let detail = "the order did not complete within an hour".to_owned();
-            return Some(self.fail_order(now, live, "timeout", detail, None));
+            return Some(self.fail_order(now, live, FailureClass::Timeout, detail, None));
         }
         self.wake_by_wall(now, limit);
         if let Some(detail) = self.missing_provider(live) {
-            return Some(self.fail_order(now, live, "dns", detail, None));
+            return Some(self.fail_order(now, live, FailureClass::Dns, detail, None));
         }
         if !self.is_idle(now, &subject) || !self.has_passed(now, live.not_before) {
             return None;

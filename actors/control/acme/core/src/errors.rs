@@ -9,7 +9,7 @@ use super::schedule;
 use jaco_kit_core::Now;
 use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
-use jaco_model::entity::{AccountFailure, AcmeOrder, CaClockSkew, OrderState};
+use jaco_model::entity::{AccountFailure, AcmeOrder, CaClockSkew, FailureClass, OrderState};
 use jaco_queries::{LimitScope, next_preflight_at};
 use std::time::Duration;
 
@@ -145,7 +145,7 @@ impl AcmeCore {
                     return Vec::new();
                 }
                 let is_preflight = live.state == OrderState::Preflight;
-                let class = if is_preflight { "preflight" } else { "dns" };
+                let class = if is_preflight { FailureClass::Preflight } else { FailureClass::Dns };
                 vec![self.fail_order(now, live, class, detail, None)]
             }
             CallFailure::Clock { .. } => Vec::new(),
@@ -188,7 +188,7 @@ impl AcmeCore {
             "unauthorized" | "connection" | "dns" | "incorrectResponse" | "tls"
                 if live.url.is_some() =>
             {
-                vec![self.fail_order(now, live, "validation", detail, retry_after)]
+                vec![self.fail_order(now, live, FailureClass::Validation, detail, retry_after)]
             }
             "caa"
             | "rejectedIdentifier"
@@ -196,12 +196,12 @@ impl AcmeCore {
             | "userActionRequired"
             | "unauthorized" => {
                 let wait = Some(schedule::honour_retry_after(OPERATOR_DELAY, retry_after));
-                vec![self.fail_order(now, live, "operator", detail, wait)]
+                vec![self.fail_order(now, live, FailureClass::Operator, detail, wait)]
             }
             _ if status == 404 => {
-                vec![self.fail_order(now, live, "order_lost", detail, retry_after)]
+                vec![self.fail_order(now, live, FailureClass::OrderLost, detail, retry_after)]
             }
-            _ => vec![self.fail_order(now, live, "refused", detail, retry_after)],
+            _ => vec![self.fail_order(now, live, FailureClass::Refused, detail, retry_after)],
         }
     }
 
@@ -242,7 +242,8 @@ impl AcmeCore {
         );
         if until >= schedule::after(live.started_at, ORDER_TIMEOUT) {
             let detail = format!("the CA asks to wait until {until}: {detail}");
-            return vec![self.fail_order(now, live, "timeout", detail, Some(retry_after))];
+            let wait = Some(retry_after);
+            return vec![self.fail_order(now, live, FailureClass::Timeout, detail, wait)];
         }
         let domain = live.domain.clone();
         let order = live.url.clone();
@@ -264,7 +265,8 @@ impl AcmeCore {
         let stored = self.state.acme_accounts.get(&(directory.clone(), contact.clone()));
         let url = stored.map(|stored| stored.url.clone());
         let lost = url.map(|url| AcmeChange::AccountLost { directory, contact, url });
-        let mut effects = vec![self.fail_order(now, live, "account_lost", detail, retry_after)];
+        let mut effects =
+            vec![self.fail_order(now, live, FailureClass::AccountLost, detail, retry_after)];
         effects.extend(lost.map(|change| self.propose(now, account, change)));
         effects
     }
@@ -280,7 +282,7 @@ impl AcmeCore {
     ) -> Vec<Effect> {
         let wait = Some(retry_after.unwrap_or(DEFAULT_HOLD));
         if LimitScope::of(&detail) != LimitScope::Account {
-            return vec![self.fail_order(now, live, "rate_limited", detail, wait)];
+            return vec![self.fail_order(now, live, FailureClass::RateLimited, detail, wait)];
         }
         let until =
             schedule::after(self.wall(now), schedule::honour_retry_after(Duration::ZERO, wait));
@@ -290,7 +292,7 @@ impl AcmeCore {
         let hold = AcmeChange::Hold { directory, contact, until };
         vec![
             self.propose(now, account, hold),
-            self.fail_order(now, live, "rate_limited", detail, wait),
+            self.fail_order(now, live, FailureClass::RateLimited, detail, wait),
         ]
     }
 
@@ -299,7 +301,7 @@ impl AcmeCore {
         &mut self,
         now: Now,
         live: &AcmeOrder,
-        class: &str,
+        class: FailureClass,
         detail: String,
         retry_after: Option<Duration>,
     ) -> Effect {
@@ -307,13 +309,13 @@ impl AcmeCore {
         let before = stored.and_then(|stored| stored.failure.as_ref());
         let retry_at = match class {
             // From here on the domain is rechecked every minute.
-            "preflight" => next_preflight_at(self.wall(now), self.wall(now)),
+            FailureClass::Preflight => next_preflight_at(self.wall(now), self.wall(now)),
             _ => schedule::retry_at(self.wall(now), live.attempt, before, retry_after),
         };
         let change = AcmeChange::Failed {
             domain: live.domain.clone(),
             order: live.url.clone(),
-            class: class.to_owned(),
+            class,
             detail,
             retry_at,
         };

@@ -21,7 +21,7 @@ use super::preflight::NameCheck;
 use super::schedule;
 use jaco_kit_core::{Now, OpId};
 use jaco_model::WallMs;
-use jaco_model::entity::CertificateFailure;
+use jaco_model::entity::{CertificateFailure, FailureClass};
 use jaco_model::spec::Challenge;
 use jaco_queries::{ReachProbe, next_preflight_at, ticket_secret};
 use jaco_state::{DesiredCertificate, last_apply_at};
@@ -65,7 +65,7 @@ impl NameWatch {
     }
 
     fn is_preflight(&self) -> bool {
-        self.failure.class == "preflight"
+        self.failure.class == FailureClass::Preflight
     }
 
     fn next_check(&self, applied_at: Option<WallMs>) -> WallMs {
@@ -185,9 +185,9 @@ impl AcmeCore {
 
 /// Returns true if a change of the domain's DNS records could fix the failure.
 fn depends_on_dns(failure: &CertificateFailure, request: &DesiredCertificate) -> bool {
-    match failure.class.as_str() {
-        "preflight" => true,
-        "validation" => request.challenge == Challenge::Http,
+    match failure.class {
+        FailureClass::Preflight => true,
+        FailureClass::Validation => request.challenge == Challenge::Http,
         _ => false,
     }
 }

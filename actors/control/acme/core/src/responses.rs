@@ -6,7 +6,7 @@ use super::in_flight::{Subject, Waiting};
 use super::schedule;
 use jaco_kit_core::{Now, OpId};
 use jaco_model::command::AcmeChange;
-use jaco_model::entity::{AcmeOrder, OrderState};
+use jaco_model::entity::{AcmeOrder, FailureClass, OrderState};
 use jaco_model::spec::Challenge;
 use std::time::Duration;
 
@@ -82,10 +82,10 @@ impl AcmeCore {
         }
         if let CallResponse::Invalid { kind, detail } = response {
             let class = match (kind.as_str(), &live.state) {
-                (_, OrderState::Preflight) => "preflight",
-                ("mismatch", _) => "order_lost",
-                ("caa" | "rejectedIdentifier", _) => "operator",
-                _ => "validation",
+                (_, OrderState::Preflight) => FailureClass::Preflight,
+                ("mismatch", _) => FailureClass::OrderLost,
+                ("caa" | "rejectedIdentifier", _) => FailureClass::Operator,
+                _ => FailureClass::Validation,
             };
             return vec![self.fail_order(now, &live, class, detail, None)];
         }
@@ -160,7 +160,7 @@ impl AcmeCore {
                 let name = jaco_model::name::challenge_name(&live.domain);
                 let limit = limit.as_secs();
                 let detail = format!("the record {name} is not visible after {limit} s: {detail}");
-                return vec![self.fail_order(now, live, "dns", detail, None)];
+                return vec![self.fail_order(now, live, FailureClass::Dns, detail, None)];
             }
         }
         self.retry_later(now, live, retry_after, detail, schedule::poll_delay)

@@ -2,7 +2,7 @@
 
 use jaco_kit_core::doubled;
 use jaco_model::WallMs;
-use jaco_model::entity::{CertificateFailure, IssuedCertificate};
+use jaco_model::entity::{CertificateFailure, FailureClass, IssuedCertificate};
 use std::time::Duration;
 
 const MINUTE: u64 = 60_000;
@@ -68,7 +68,7 @@ pub(super) fn retry_at(
 /// Returns the delay of an early retry after a domain's DNS records have changed. CAs allow about
 /// four failed validations per name and hour.
 pub(super) fn early_retry(failure: &CertificateFailure) -> Duration {
-    let free = if failure.class == "preflight" { 5 } else { 1 };
+    let free = if failure.class == FailureClass::Preflight { 5 } else { 1 };
     Duration::from_millis(if failure.attempts <= free { 0 } else { 20 * MINUTE })
 }
 
@@ -126,7 +126,7 @@ mod tests {
     fn the_retry_delay_grows_with_attempts_and_age() {
         let since = |age: u64| CertificateFailure {
             stage: String::new(),
-            class: String::new(),
+            class: FailureClass::Validation,
             detail: String::new(),
             attempts: 1,
             since: WallMs(100 * DAY - age),

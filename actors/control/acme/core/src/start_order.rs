@@ -11,7 +11,7 @@ use super::schedule;
 use jaco_kit_core::Now;
 use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
-use jaco_model::entity::{CaKind, Certificate};
+use jaco_model::entity::{CaKind, Certificate, FailureClass};
 use jaco_queries::domain_held_until;
 use jaco_state::{DesiredCertificate, order_allowed_at};
 
@@ -181,7 +181,8 @@ fn skips_staging(stored: &Certificate) -> bool {
 /// `None` after a lost order, which may already have replaced it.
 fn replaced(stored: &Certificate, directory: &str) -> Option<String> {
     let issued = stored.issued.as_ref()?;
-    let is_lost = stored.failure.as_ref().is_some_and(|failure| failure.class == "order_lost");
+    let is_lost =
+        stored.failure.as_ref().is_some_and(|failure| failure.class == FailureClass::OrderLost);
     let id = &current_renewal_info(stored)?.id;
     let is_replaced = issued.directory == directory && !is_lost && !id.is_empty();
     is_replaced.then(|| id.clone())

@@ -2,6 +2,7 @@
 //! the state's `acme_budget.rs`.
 
 use jaco_model::WallMs;
+use jaco_model::entity::FailureClass;
 use jaco_state::State;
 
 /// Phrases in Let's Encrypt errors that concern a single name: duplicate certificates, failed
@@ -50,7 +51,7 @@ pub fn domain_held_until(state: &State, name: &str) -> Option<WallMs> {
     state.certificates
         .values()
         .filter_map(|known| known.failure.as_ref())
-        .filter(|failure| failure.class == "rate_limited")
+        .filter(|failure| failure.class == FailureClass::RateLimited)
         .filter(|failure| {
             matches!(LimitScope::of(&failure.detail), LimitScope::Domain(of) if covers(of))
         })

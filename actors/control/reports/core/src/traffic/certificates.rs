@@ -1,6 +1,6 @@
 //! The rows of certificates: the progress of each domain, and the wildcard that stands in for it.
 
-use jaco_model::entity::{CaKind, Certificate, CertificateFailure};
+use jaco_model::entity::{CaKind, Certificate, CertificateFailure, FailureClass};
 use jaco_model::{DeploymentName, WallMs};
 use jaco_queries::{next_preflight_at, serving_wildcard};
 use jaco_state::{DesiredCertificate, State, Wildcard, Wildcards, acme_domains};
@@ -88,7 +88,7 @@ fn row(state: &State, domain: &str, desired: Option<&DesiredCertificate>) -> Cer
             .or_else(|| account.map(|account| account.attempts))
             .unwrap_or_default(),
         class: failure
-            .map(|failure| failure.class.clone())
+            .map(|failure| failure.class.to_string())
             .or_else(|| account.map(|_| "account".to_owned())),
         last_error: failure
             .map(|failure| failure.detail.clone())
@@ -116,10 +116,10 @@ fn ari_renewal_at(known: &Certificate) -> Option<WallMs> {
 
 /// Maps the class of a failure to the displayed state.
 fn state_of(failure: &CertificateFailure) -> &'static str {
-    match failure.class.as_str() {
-        "preflight" => "preflight_failed",
-        "rate_limited" => "rate_limited",
-        "operator" => "failed",
+    match failure.class {
+        FailureClass::Preflight => "preflight_failed",
+        FailureClass::RateLimited => "rate_limited",
+        FailureClass::Operator => "failed",
         _ => "backoff",
     }
 }

@@ -82,7 +82,7 @@ impl World {
             ["failed", domain, class, times, why @ ..] => {
                 let failure = CertificateFailure {
                     stage: "validating".to_owned(),
-                    class: (*class).to_owned(),
+                    class: (*class).into(),
                     detail: why.join(" "),
                     attempts: times.parse().unwrap(),
                     since: WallMs(TODAY - DAY),

@@ -3,13 +3,14 @@
 use super::node::invalid;
 use crate::State;
 use crate::apply::Tx;
-use jaco_model::entity::{AcmeDirectoryState, Certificate, SecretKey, SecretSetting};
+use jaco_model::entity::{AcmeDirectoryState, Certificate, FailureClass, SecretKey, SecretSetting};
 use jaco_model::{ContentId, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The classes of failed orders that another CA, root, binding or provider can mend. The others
 /// wait for the domain's records or for a rate limit.
-const MENDABLE: [&str; 4] = ["dns", "operator", "refused", "timeout"];
+const MENDABLE: [FailureClass; 4] =
+    [FailureClass::Dns, FailureClass::Operator, FailureClass::Refused, FailureClass::Timeout];
 
 pub(in crate::apply) fn check(
     state: &State,
@@ -87,7 +88,7 @@ pub(in crate::apply) fn retry_failed_orders(tx: &mut Tx<'_>) {
     }
     for certificate in tx.state.certificates.clone().values() {
         let Some(mut failure) = certificate.failure.clone() else { continue };
-        if MENDABLE.contains(&failure.class.as_str()) {
+        if MENDABLE.contains(&failure.class) {
             failure.retry_at = failure.retry_at.min(tx.now);
             tx.state.put(Certificate { failure: Some(failure), ..Certificate::clone(certificate) });
         }

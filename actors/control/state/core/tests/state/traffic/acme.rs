@@ -81,7 +81,7 @@ fn change(state: &State, line: &Line<'_>) -> AcmeChange {
         "failed" => AcmeChange::Failed {
             domain: domain(),
             order: Some(order),
-            class: "validation".to_owned(),
+            class: "validation".into(),
             detail: "nobody answers".to_owned(),
             retry_at: WallMs(1_900_000_000_000),
         },

@@ -5,7 +5,7 @@ use crate::apply::Tx;
 use crate::rules::traffic::acme::{acme_domains, is_token_expired, needs_acme_sweep};
 use crate::rules::traffic::acme_budget::CERTIFICATES_WINDOW;
 use jaco_model::entity::{
-    AcmeOrder, AuditType, CaKind, Certificate, CertificateFailure, ChallengeToken,
+    AcmeOrder, AuditType, CaKind, Certificate, CertificateFailure, ChallengeToken, FailureClass,
     IssuedCertificate,
 };
 use jaco_model::{Millis, WallMs};
@@ -71,7 +71,7 @@ fn count_certificate(counted: &mut Vec<WallMs>, now: WallMs) {
 pub(super) fn fail(
     tx: &mut Tx<'_>,
     order: &AcmeOrder,
-    class: &str,
+    class: &FailureClass,
     detail: &str,
     retry_at: WallMs,
 ) {
@@ -80,7 +80,7 @@ pub(super) fn fail(
     let stage = order.state.as_str().to_owned();
     certificate.failure = Some(CertificateFailure {
         stage: stage.clone(),
-        class: class.to_owned(),
+        class: class.clone(),
         detail: detail.to_owned(),
         attempts: order.attempt,
         since,
@@ -93,7 +93,7 @@ pub(super) fn fail(
         ("domain", order.domain.clone()),
         ("env", order.kind.as_str().to_owned()),
         ("stage_failed_at", stage),
-        ("failure_class", class.to_owned()),
+        ("failure_class", class.to_string()),
         ("retry_after", retry_at.to_string()),
         ("detail", detail.to_owned()),
     ];
