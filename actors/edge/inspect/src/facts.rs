@@ -90,7 +90,6 @@ async fn firewall_facts(look: &FactsRequest, fault: Option<String>) -> FirewallF
 }
 
 fn table(look: &FactsRequest, found: &Ruleset) -> TableFacts {
-    let ends = look.flows.iter().flat_map(|flow| [flow.from, flow.to]);
     let [host_ports, published_tcp, published_udp] = found.open_ports();
     TableFacts {
         host_ports,
@@ -99,7 +98,6 @@ fn table(look: &FactsRequest, found: &Ruleset) -> TableFacts {
         blocks_metadata: found.blocks_metadata(),
         rules: found.rule_count(),
         allowed: look.flows.iter().map(|flow| found.allows(flow.from, flow.to)).collect(),
-        fenced: ends.filter(|address| found.is_blocked(*address)).collect(),
     }
 }
 

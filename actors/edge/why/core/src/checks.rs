@@ -131,10 +131,6 @@ impl<'a> Context<'a> {
         let host = self.host(node);
         let (from, to) = (self.range(flow.from), self.range(flow.to));
         let table = firewall_table(&host, filter)?;
-        if let Some(blocked) = [flow.from, flow.to].into_iter().find(|a| table.fenced.contains(a)) {
-            let detail = format!("{blocked} is blocked by the firewall of {host}");
-            return broken("fence", detail, "it is unblocked when the replica regains its lease");
-        }
         if table.allowed.first() == Some(&false) {
             let detail = format!("the firewall of {host} lacks the entry for {from} to {to}");
             let fix = format!(

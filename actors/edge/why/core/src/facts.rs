@@ -89,8 +89,6 @@ pub struct TableFacts {
     pub rules: usize,
     /// For each requested flow, true if its pair of blocks is allowed.
     pub allowed: Vec<bool>,
-    /// Addresses of the requested flows that are blocked.
-    pub fenced: BTreeSet<Ipv4Addr>,
     /// Ports of the host that are open to all its containers.
     pub host_ports: BTreeSet<u16>,
     /// Published TCP ports, which are open to containers with egress.

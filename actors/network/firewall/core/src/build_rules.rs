@@ -28,10 +28,9 @@ const PROBE_PORT: u16 = 7001;
 pub(crate) const METADATA: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
 
 /// Drop reasons. Each has a named counter.
-pub(crate) const REASONS: [&str; 12] = [
+pub(crate) const REASONS: [&str; 11] = [
     "control",
     "cross_scope",
-    "fence",
     "foreign_in",
     "host",
     "internal",
@@ -98,9 +97,6 @@ fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     let egress = || RuleBuilder::ipv4().bridge(In).not_ours(Out);
     let mut rules = vec![
         RuleBuilder::new().not_ours(In).not_ours(Out).accept(),
-        // Before the rule for established connections, so that blocking also cuts those.
-        RuleBuilder::ipv4().in_set(&[KeyPart::Address(Source)], sets::BLOCKED).drop("fence"),
-        RuleBuilder::ipv4().in_set(&[KeyPart::Address(Destination)], sets::BLOCKED).drop("fence"),
         RuleBuilder::ipv6().drop("v6"),
         RuleBuilder::new().established().accept(),
         RuleBuilder::new().invalid().drop("invalid"),

@@ -146,13 +146,6 @@ pub fn ended_flows(before: &Ruleset, after: &Ruleset, policy: &Policy) -> Vec<Fl
     // Otherwise UDP packets and retransmitted SYNs would keep the stale DNAT entry alive.
     let gone = &containers(before) - &containers(after);
     ended.extend(gone.into_iter().map(FlowFilter::RedirectedTo));
-    let anywhere = Prefix::new(Ipv4Addr::UNSPECIFIED, 0);
-    for element in removed(before, after, sets::BLOCKED) {
-        if let Some(address) = address(&element) {
-            ended.push(between(Prefix::host(address), anywhere, None));
-            ended.push(between(anywhere, Prefix::host(address), None));
-        }
-    }
     let gateways = policy.bridges.values().map(|bridge| bridge.gateway);
     let here: Vec<Ipv4Addr> = gateways.chain(policy.node_addresses.iter().copied()).collect();
     for element in removed(before, after, sets::HOST_PORTS) {

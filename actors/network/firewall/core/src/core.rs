@@ -140,10 +140,6 @@ impl FirewallCore {
                 self.source.suspects = suspects;
                 self.pending.record_change(now);
             }
-            Input::Blocked(addresses) => {
-                self.source.blocked = addresses;
-                self.pending.record_change(now);
-            }
             Input::Drifted { by } => self.schedule_drift_check(now, by),
             Input::Written { op, result } => {
                 if let Some(operation) = self.take_operation(op) {

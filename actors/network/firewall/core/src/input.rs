@@ -7,7 +7,6 @@ use jaco_model::NodeId;
 use jaco_queries::LocalAddresses;
 use jaco_state::State;
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// An input of the firewall core. A variant with an `op` completes the operation with that id.
@@ -21,8 +20,6 @@ pub enum Input {
     LocalAddressesChanged(LocalAddresses),
     /// The nodes suspected to be down. Slot addresses prefer the replicas of other nodes.
     Suspects(BTreeSet<NodeId>),
-    /// The complete set of local containers to block.
-    Blocked(BTreeSet<Ipv4Addr>),
     /// Another process changed our table, or netlink notifications were lost.
     Drifted {
         /// Name of the process, if the kernel reports it.
@@ -46,7 +43,6 @@ impl Queued for Input {
             Input::StateChanged(_) | Input::PolicyChanged(_) => QueuePolicy::State,
             Input::LocalAddressesChanged(_) => QueuePolicy::Newest("addresses"),
             Input::Suspects(_) => QueuePolicy::Newest("suspects"),
-            Input::Blocked(_) => QueuePolicy::Newest("blocked"),
             Input::Drifted { .. } => QueuePolicy::Drop,
             Input::Written { .. } | Input::ReadBack { .. } | Input::FlowsEnded { .. } => {
                 QueuePolicy::Keep

@@ -33,8 +33,6 @@ pub struct Policy {
     pub slot_targets: BTreeMap<Ipv4Addr, Ipv4Addr>,
     /// SNAT map from (output bridge, container address) to the container's slot address.
     pub slot_sources: BTreeMap<(String, Ipv4Addr), Ipv4Addr>,
-    /// Containers whose forwarded traffic is dropped in both directions (set `fence`).
-    pub blocked: BTreeSet<Ipv4Addr>,
     /// Host addresses of all nodes; they are outside the pool.
     pub node_addresses: BTreeSet<Ipv4Addr>,
     /// Published TCP ports, which containers may reach like any other client.
@@ -89,7 +87,6 @@ impl Policy {
             egress_exceptions: BTreeSet::new(),
             slot_targets: BTreeMap::new(),
             slot_sources: BTreeMap::new(),
-            blocked: BTreeSet::new(),
             node_addresses: BTreeSet::new(),
             published_tcp: BTreeSet::new(),
             published_udp: BTreeSet::new(),

@@ -9,7 +9,6 @@ use jaco_model::NodeId;
 use jaco_queries::LocalAddresses;
 use jaco_state::State;
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// The latest inputs from which the policy is computed.
@@ -22,7 +21,6 @@ pub(crate) struct PolicySource {
 
     pub(crate) local_addresses: LocalAddresses,
     pub(crate) suspects: BTreeSet<NodeId>,
-    pub(crate) blocked: BTreeSet<Ipv4Addr>,
 }
 
 #[derive(Debug)]
@@ -40,7 +38,6 @@ impl PolicySource {
             latest: None,
             local_addresses: LocalAddresses::new(),
             suspects: BTreeSet::new(),
-            blocked: BTreeSet::new(),
         }
     }
 
@@ -54,14 +51,13 @@ impl PolicySource {
 
     /// Computes the policy; `None` until the cluster has a pool.
     pub(crate) fn current(&self) -> Option<Arc<Policy>> {
-        let mut policy = match self.latest.as_ref()? {
+        match self.latest.as_ref()? {
             Latest::State(state) => {
                 let PolicySource { me, local_addresses, suspects, options, .. } = self;
-                policy_from_state::policy(state, me, local_addresses, suspects, options)?
+                policy_from_state::policy(state, me, local_addresses, suspects, options)
+                    .map(Arc::new)
             }
-            Latest::Policy(policy) => policy.as_ref().clone(),
-        };
-        policy.blocked.extend(self.blocked.iter().copied());
-        Some(Arc::new(policy))
+            Latest::Policy(policy) => Some(Arc::clone(policy)),
+        }
     }
 }

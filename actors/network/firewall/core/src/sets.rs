@@ -4,7 +4,6 @@ use crate::policy::{Policy, ScopeBlocks};
 use crate::types::{Element, Field, Set, at_interface, pair};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) const BLOCKED: &str = "fence";
 pub(crate) const CROSS_BRIDGE: &str = "strays";
 pub(crate) const EGRESS_EXCEPTIONS: &str = "open";
 pub(crate) const NODE_ADDR: &str = "node_addr";
@@ -91,7 +90,6 @@ pub(crate) fn build(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
     let addresses = |from: &BTreeSet<std::net::Ipv4Addr>| {
         from.iter().map(|address| address.octets().to_vec()).collect()
     };
-    add(BLOCKED, &[Field::Address], addresses(&policy.blocked));
     add(EGRESS_EXCEPTIONS, &[Field::Address], addresses(&policy.egress_exceptions));
     add(NODE_ADDR, &[Field::Address], addresses(&policy.node_addresses));
     let ports =

@@ -6,7 +6,7 @@
 use crate::expr::Expr;
 use crate::prefix::Prefix;
 use crate::rule_builder::counter;
-use crate::sets::{BLOCKED, HOST_PORTS, PUBLISHED_TCP, PUBLISHED_UDP, allow_len};
+use crate::sets::{HOST_PORTS, PUBLISHED_TCP, PUBLISHED_UDP, allow_len};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -110,7 +110,7 @@ impl Ruleset {
     }
 
     /// Returns true if the blocks of `from` and `to` are an allowed pair. Earlier rules may still
-    /// drop the packets, for example those of a blocked container.
+    /// drop the packets, for example those with a forged source.
     pub fn allows(&self, from: Ipv4Addr, to: Ipv4Addr) -> bool {
         self.sets.iter().any(|(name, set)| {
             let Some(len) = allow_len(name) else { return false };
@@ -118,12 +118,6 @@ impl Ruleset {
             let to = Prefix::new(to, len);
             set.elements.contains(&pair(from.base(), to.base()))
         })
-    }
-
-    /// Returns true if the container with this address is blocked.
-    pub fn is_blocked(&self, address: Ipv4Addr) -> bool {
-        let blocked = self.sets.get(BLOCKED);
-        blocked.is_some_and(|set| set.elements.contains(address.octets().as_slice()))
     }
 
     /// Returns true if a rule denies containers access to the cloud metadata address.

@@ -34,9 +34,9 @@ fn changes_to_other_tables_cause_no_full_write() {
         let mut shell = TestShell::start(&policy());
         let before = shell.writes;
         nft("add table inet other");
-        let mut blocked = policy();
-        blocked.blocked = ["10.81.0.5".parse().unwrap()].into();
-        shell.enforce(&blocked);
+        let mut changed = policy();
+        changed.published_udp = [443].into();
+        shell.enforce(&changed);
         assert_eq!(shell.writes.0, before.0, "a full write");
         assert_eq!(SyncDriver::new().read().ruleset, Some(shell.desired()));
     });

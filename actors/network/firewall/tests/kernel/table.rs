@@ -126,7 +126,7 @@ fn what_others_write_into_our_table_never_passes_for_ours() {
             "add chain inet jaco forward { policy drop; }",
             "add set inet jaco extra { type ipv4_addr; flags timeout; }",
             "add map inet jaco extra { type ipv4_addr : verdict; }",
-            "add element inet jaco fence { 10.81.0.2 }",
+            "add element inet jaco node_addr { 10.81.0.2 }",
             "delete element inet jaco bridge_gw { jaco-aaaaaaaaaa . 10.81.0.1 }",
             "add counter inet jaco extra",
             "add quota inet jaco extra { over 1 mbytes }",

@@ -40,7 +40,6 @@ pub(crate) fn example() -> Policy {
     let container = host(block(1, 26), 2);
     policy.slot_targets = [(slot, container)].into();
     policy.slot_sources = [(("jaco-aaaaaaaaaa".to_owned(), container), slot)].into();
-    policy.blocked = [host(block(0, 26), 9)].into();
     policy.node_addresses = [ip("192.168.7.1"), ip("192.168.7.2")].into();
     policy.published_tcp = [80, 443].into();
     policy.host_ports = [9100].into();
@@ -66,17 +65,15 @@ pub(crate) fn add_scope(
 pub(crate) fn policies() -> impl Strategy<Value = Policy> {
     let scope = (0..3_usize, 0..3_u32, any::<bool>());
     let ports = || prop::collection::btree_set(prop::sample::select(vec![53_u16, 80, 9100]), 0..3);
-    let blocked = prop::collection::btree_set((0..16_u32, 2..5_u32), 0..2);
     let scopes = prop::collection::vec(scope, 0..6);
     let multi_network_rules = prop::collection::vec((0..6_usize, 0..6_usize, 2..4_u32), 0..4);
-    (scopes, multi_network_rules, ports(), ports(), ports(), blocked, any::<[bool; 2]>()).prop_map(
+    (scopes, multi_network_rules, ports(), ports(), ports(), any::<[bool; 2]>()).prop_map(
         |(
             scopes,
             multi_network_rules,
             published_tcp,
             published_udp,
             host_ports,
-            blocked,
             [block_metadata, may_write_headers],
         )| {
             let mut policy = Policy::closed(net("10.80.0.0/12"), net("10.80.0.0/19"));
@@ -98,7 +95,6 @@ pub(crate) fn policies() -> impl Strategy<Value = Policy> {
             for (from, to, number) in multi_network_rules {
                 attach_to_second_network(&mut policy, from, to, number);
             }
-            policy.blocked = blocked.into_iter().map(|(b, h)| host(block(b, 26), h)).collect();
             policy
         },
     )

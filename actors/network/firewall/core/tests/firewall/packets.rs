@@ -78,8 +78,7 @@ fn may_pass(policy: &Policy, packet: &Packet) -> bool {
             if !is_ours(iif) && !is_ours(oif) {
                 return true;
             }
-            let ends = [packet.source, packet.destination];
-            if packet.is_ipv6 || ends.iter().any(|address| policy.blocked.contains(address)) {
+            if packet.is_ipv6 {
                 return false;
             }
             follows || packet.ct != Ct::Invalid && may_cross(policy, packet, iif, oif)
@@ -271,7 +270,6 @@ fn drops_are_counted_under_the_right_reason() {
         (new(bridge_a, "", host(a, 2), host(a, 1)), "host"),
         (new(bridge_a, "eth0", host(a, 2), ip("192.168.7.2")), "control"),
         (new(bridge_b, "eth0", host(b, 2), world), "internal"),
-        (new(bridge_a, "eth0", host(a, 9), world), "fence"),
         (new(bridge_a, "eth0", host(a, 2), ip("10.95.0.1")), "leak"),
         (new("eth0", bridge_a, world, host(a, 2)), "foreign_in"),
         (new("eth0", bridge_a, host(a, 3), host(a, 2)), "spoof"),
@@ -298,6 +296,5 @@ fn the_table_says_which_pairs_it_allows() {
     ] {
         assert_eq!(table.allows(from, to), is_allowed, "{from} to {to}");
     }
-    assert!(table.is_blocked(at(0, 9)) && !table.is_blocked(at(0, 8)));
     assert!(!Ruleset::default().allows(at(0, 2), at(0, 3)));
 }

@@ -1,6 +1,6 @@
 //! Property test: after any sequence of events the core converges to the desired table.
 
-use crate::fixture::{block, host, policies};
+use crate::fixture::policies;
 use crate::world::World;
 use jaco_firewall_core::{Input, Policy, ruleset};
 use proptest::prelude::*;
@@ -9,7 +9,6 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 enum Event {
     Policy(Box<Policy>),
-    Block(u32),
     /// Another process deletes the table. The flag selects if the core is notified.
     Flush(bool),
     /// Another process deletes a rule or an element. The flag is as for `Flush`.
@@ -25,7 +24,6 @@ enum Event {
 fn events() -> impl Strategy<Value = Event> {
     prop_oneof![
         3 => policies().prop_map(|policy| Event::Policy(Box::new(policy))),
-        1 => (2..9_u32).prop_map(Event::Block),
         1 => any::<bool>().prop_map(Event::Flush),
         2 => (0..100_usize, any::<bool>()).prop_map(|(what, notify)| Event::Damage(what, notify)),
         1 => Just(Event::Elsewhere),
@@ -39,7 +37,6 @@ fn events() -> impl Strategy<Value = Event> {
 fn apply_event(world: &mut World, event: Event) {
     match event {
         Event::Policy(policy) => world.step(Input::PolicyChanged(Arc::new(*policy))),
-        Event::Block(number) => world.step(Input::Blocked([host(block(0, 26), number)].into())),
         Event::Flush(notify) => world.tamper(notify, |table| *table = None),
         Event::Damage(what, notify) => world.tamper(notify, |table| {
             let Some(table) = table else { return };
@@ -75,9 +72,9 @@ proptest! {
                 prop_assert_eq!(world.table.as_ref(), Some(&desired), "settled on a wrong table");
             }
         }
-world.rejects = false;
-world.rejects_elements = false;
-world.torn = 0;
+        world.rejects = false;
+        world.rejects_elements = false;
+        world.torn = 0;
         // Covers the maximum back-off and the next periodic read-back.
         world.run(70_000);
         prop_assert!(world.core.is_settled(), "{:?}", world.core.isolation());

@@ -1,6 +1,6 @@
 //! Tests of the scheduling of writes, read-backs and repairs.
 
-use crate::fixture::{add_scope, block, example, host};
+use crate::fixture::{add_scope, block, example};
 use crate::world::World;
 use jaco_firewall_core::{FlowFilter, Input, Isolation, Policy, Reason, Report, Ruleset, ruleset};
 use std::assert_matches;
@@ -25,6 +25,26 @@ fn kinds(world: &mut World) -> Vec<String> {
 #[test]
 fn startup_reads_writes_and_runs_the_self_test() {
     let mut world = started(&example());
+    assert_eq!(kinds(&mut world), ["read", "write", "read"]);
+    assert_eq!(world.reports, [Report::Isolation(Isolation::Available)]);
+    assert_matches!(world.ended.as_slice(), [FlowFilter::Forbidden(_)]);
+}
+
+/// Release 0.9.0 leaves the empty set `fence` and its counter.
+#[test]
+fn the_table_of_another_release_is_replaced_in_one_write_that_ends_no_allowed_connection() {
+    let mut left = ruleset(&example());
+    let mut fence = left.sets["node_addr"].clone();
+    fence.elements.clear();
+    left.sets.insert("fence".to_owned(), fence);
+    left.counters.insert("drop_fence".to_owned());
+    let mut world = World::new();
+    world.table = Some(left);
+
+    world.step(Input::PolicyChanged(Arc::new(example())));
+    world.run(500);
+
+    assert_eq!(world.table, Some(ruleset(&example())));
     assert_eq!(kinds(&mut world), ["read", "write", "read"]);
     assert_eq!(world.reports, [Report::Isolation(Isolation::Available)]);
     assert_matches!(world.ended.as_slice(), [FlowFilter::Forbidden(_)]);
@@ -173,23 +193,12 @@ fn changes_to_other_tables_cause_a_read_but_no_full_write() {
     kinds(&mut world);
     world.generation += 5;
     let mut policy = example();
-    policy.blocked.insert(host(block(0, 26), 3));
+    policy.published_udp.insert(443);
     world.step(Input::PolicyChanged(Arc::new(policy.clone())));
     world.run(300);
     assert_eq!(kinds(&mut world), ["elements 1", "read", "elements 1"]);
     assert_eq!(world.table, Some(ruleset(&policy)));
     assert!(world.core.is_settled());
-}
-
-#[test]
-fn blocked_containers_are_added_to_any_policy() {
-    let mut world = started(&example());
-    let lost = host(block(3, 26), 5);
-    world.step(Input::Blocked([lost].into()));
-    world.run(300);
-    let mut policy = example();
-    policy.blocked.insert(lost);
-    assert_eq!(world.table, Some(ruleset(&policy)));
 }
 
 #[test]
@@ -206,7 +215,7 @@ fn changes_that_keep_failing_lead_to_a_full_write() {
     kinds(&mut world);
     world.rejects_elements = true;
     let mut policy = example();
-    policy.blocked.insert(host(block(0, 26), 3));
+    policy.published_udp.insert(443);
     world.step(Input::PolicyChanged(Arc::new(policy.clone())));
     world.run(25_000);
     assert!(!world.core.isolation().is_available());
