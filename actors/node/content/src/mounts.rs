@@ -103,10 +103,9 @@ impl Store {
                 for path in
                     unpacked(root)?.difference(&used).filter(|path| !claimed.contains(*path))
                 {
-                    let is_kept = !writes::lacks_origin(path);
                     if path.is_dir() {
                         trees.insert(retire(path)?);
-                    } else if !(is_kept && writes::is_written(path)?) {
+                    } else if writes::lacks_origin(path) || !writes::is_written(path)? {
                         discard(path, &data_dir)?;
                     }
                 }

@@ -54,9 +54,8 @@ impl Store {
             deployment.is_none_or(|name| instance.deployment == *name)
                 && state.spec_of(instance).is_some_and(|service| writable(service).next().is_some())
         });
-        let is_up = |node: &&NodeId| state.is_alive(node);
         let nodes: BTreeSet<&NodeId> =
-            instances.map(|instance| &instance.node).filter(is_up).collect();
+            instances.map(|instance| &instance.node).filter(|node| state.is_alive(node)).collect();
         let check = |node: &&NodeId| self.cluster.rpc().call(node, ReportWrites);
         let checks = futures_util::future::join_all(nodes.iter().map(check));
         let _ = tokio::time::timeout(CHECK_TIMEOUT, checks).await;

@@ -51,7 +51,7 @@ pub(crate) enum Record {
         /// The source's histories, as stored after the pages were read. Empty if there are no pages.
         histories: Vec<History>,
         /// The source has archived the segments before this LSN, and the WAL has them whole.
-        /// Absent while more pages are waiting, and from releases up to 0.7.
+        /// Absent while more pages are waiting.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         archived: Option<u64>,
     },

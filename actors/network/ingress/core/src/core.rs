@@ -165,7 +165,6 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
         && before.certificates.ptr_eq(&now.certificates)
         && before.challenge_tokens.ptr_eq(&now.challenge_tokens)
         && have_same_node_status(before, now)
-        && before.feature_level() == now.feature_level()
         && before.dashboard_domain() == now.dashboard_domain()
         && entry_address(before) == entry_address(now)
         && ProbeMode::of(before) == ProbeMode::of(now)
