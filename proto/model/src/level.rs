@@ -48,6 +48,10 @@ pub const UNCLEAN_BOOTS: u32 = 10;
 /// secret along with other changes.
 pub const STRICT_ROLLBACKS: u32 = 10;
 
+/// A rollback without a target passes over the revisions that have failed. Any rollback replaces a
+/// container that has timed out under another `start_limit` than the restored one.
+pub const WORKING_ROLLBACKS: u32 = 10;
+
 /// Enables [`crate::entity::Replica::crashes`].
 pub const CRASHES: u32 = 10;
 

@@ -350,7 +350,7 @@ impl Watcher {
         if deployment.revision != self.revision {
             return self.superseded(state, deployment);
         }
-        Some(failure::paused(deployment, self.goal().paused_rollout(state)?))
+        Some(failure::paused(state, self.goal().paused_rollout(state)?))
     }
 
     /// Handles a newer revision. A rollback is followed to its end; another apply is a conflict.

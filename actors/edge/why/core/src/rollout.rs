@@ -22,7 +22,9 @@ pub(crate) fn failure(state: &State, deployment: &Deployment) -> Option<Failure>
         return None;
     }
     let (fate, hint) = match record.status {
-        RevisionStatus::RolledBack => ("was rolled back", "correct the cause and apply again"),
+        RevisionStatus::RolledBack => {
+            ("was rolled back", "correct the cause and apply again".to_owned())
+        }
         _ => ("is paused", state.ways_after_paused_rollout(&deployment.name)),
     };
     let cause = record.failure.as_ref().map(|fault| {
@@ -31,7 +33,7 @@ pub(crate) fn failure(state: &State, deployment: &Deployment) -> Option<Failure>
         format!(": {}{}", place.unwrap_or_default(), fault.message)
     });
     let outcome = format!("revision {} of {} failed and {fate}", record.number, deployment.name);
-    let hint = record.failure.as_ref().and_then(memory_remedy).unwrap_or(hint).to_owned();
+    let hint = record.failure.as_ref().and_then(memory_remedy).map_or(hint, str::to_owned);
     Some(Failure { outcome, cause: cause.unwrap_or_default(), hint })
 }
 

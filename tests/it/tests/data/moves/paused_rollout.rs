@@ -32,11 +32,11 @@ fn no_move_or_drain_waits_for_a_paused_rollout() -> Result<()> {
         stack.write(failing)?;
         let advice = refused(node, &apply, "validation_failed")?.to_string();
         let (before_move, _) = advice.split_once("`jaco move").context(advice.clone())?;
-        ensure!(before_move.contains("is paused") && before_move.contains("`jaco rollback`"));
+        ensure!(before_move.contains("is paused") && before_move.contains("`jaco rollback "));
 
         let gather = ["--yes", "move", "shop/", "--to", node.name()];
         let error = refused(node, &gather[1..], "conflict")?;
-        ensure!(error["details"]["hint"].to_string().contains("`jaco rollback`"), "{error:#}");
+        ensure!(error["details"]["hint"].to_string().contains("`jaco rollback "), "{error:#}");
         node.ok(&["--yes", "rollback", "shop"])?;
         node.ok(&gather)?;
         node.ok(&["--yes", "delete", "shop", "--volumes"])?;
@@ -50,7 +50,7 @@ fn no_move_or_drain_waits_for_a_paused_rollout() -> Result<()> {
         node.ok(&["node", "uncordon", node.name()])?;
         let drain = ["node", "drain", other.name()];
         let error = refused(node, &drain, "conflict")?;
-        ensure!(error["details"]["hint"].to_string().contains("`jaco rollback`"), "{error:#}");
+        ensure!(error["details"]["hint"].to_string().contains("`jaco rollback "), "{error:#}");
         node.ok(&["--yes", "rollback", "site"])?;
         node.ok(&drain).map(drop)
     })

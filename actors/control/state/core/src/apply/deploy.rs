@@ -307,6 +307,7 @@ pub(super) fn restore_revision(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<R
         },
     );
     revisions::reject_images(tx.state, name, rollback.cause.as_ref());
+    restart::replace_timed_out(tx, &target.spec);
     jobs::request_for_rollback(tx, name);
     follow::image_follow::note_rollback(tx, name, rollback.cause.as_ref());
     let mut facts = vec![

@@ -17,6 +17,7 @@ mod log_erasures;
 mod properties;
 mod replay;
 mod resources;
+mod rollbacks;
 mod rotations;
 mod runs;
 mod script;

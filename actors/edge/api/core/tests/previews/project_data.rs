@@ -105,10 +105,13 @@ fn the_advice_begins_with_a_paused_rollout_that_the_move_would_wait_for() {
     let state = RolloutState::Paused;
     let rollout = Rollout { service: "web".into(), to, state, ..fixtures::rollout() };
     world.send(fixtures::schedule(vec![Step::SetRollout { rollout }])).unwrap();
-    let expected = "| shop/web cannot move while the rollout of shop/web is paused, so first, \
-                    without this change, correct the cause and apply again, or run `jaco \
-                    rollback`; then run `jaco move shop/ --to a`, and apply again";
-    assert_refused(&world, &changed, expected);
+    let expected = format!(
+        "| shop/web cannot move while the rollout of shop/web is paused, so first, without this \
+         change, correct the cause and apply again, or run `jaco rollback shop --to {}`; then run \
+         `jaco move shop/ --to a`, and apply again",
+        to.0 - 1
+    );
+    assert_refused(&world, &changed, &expected);
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn with_cause(fault: Fault, cause: &Fault) -> Fault {
 }
 
 /// Builds the error for a rollout that has failed and waits for a user.
-pub(super) fn paused(deployment: &Deployment, rollout: &Rollout) -> Fault {
+pub(super) fn paused(state: &State, rollout: &Rollout) -> Fault {
     let Rollout { service, to, reason, .. } = rollout;
     let message = headline(service.as_str(), *to, reason.as_ref());
     let mut fault = Fault::new(ErrorCode::RolloutFailed, message).with_service(service);
@@ -51,16 +51,7 @@ pub(super) fn paused(deployment: &Deployment, rollout: &Rollout) -> Fault {
         fault.details.extend(reason.details.clone());
         fault = fault.with("code", reason.code);
     }
-    let mut next = APPLY_AGAIN.to_owned();
-    if deployment.data_changed_in == Some(*to) {
-        next += &format!(
-            ", which keeps the data; `jaco rollback {} --restore-data` takes that back too",
-            deployment.name
-        );
-    } else if deployment.previous.is_some() && !rollout.is_rollback {
-        next += &format!(", or go back with `jaco rollback {}`", deployment.name);
-    }
-    fault.with("next", next)
+    fault.with("next", state.ways_after_paused_rollout(&rollout.deployment))
 }
 
 fn headline(service: &str, revision: Revision, cause: Option<&Fault>) -> String {

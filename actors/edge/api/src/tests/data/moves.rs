@@ -432,5 +432,5 @@ async fn a_move_that_would_wait_for_a_paused_rollout_is_refused_with_the_way_on(
         fault.to_string(),
         "conflict: shop/db cannot move while the rollout of shop/db is paused"
     );
-    assert!(fault.detail("hint").unwrap().contains("`jaco rollback`"), "{fault:?}");
+    assert!(fault.detail("hint").unwrap().contains("`jaco rollback shop --to 1`"), "{fault:?}");
 }

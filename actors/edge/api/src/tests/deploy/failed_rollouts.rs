@@ -101,7 +101,7 @@ async fn a_paused_rollout_says_what_still_runs_and_how_to_go_back() {
     let (error, services) = end_of_wait(&server, WaitFor::Active).await;
     assert_eq!(error.message, "web failed in revision 2: process ended with code 3");
     assert_eq!(error.detail("now"), Some("web has 1/1 running, 1 from before the change"));
-    assert!(error.detail("next").unwrap().ends_with("`jaco rollback shop`"), "{error:?}");
+    assert!(error.detail("next").unwrap().ends_with("`jaco rollback shop --to 1`"), "{error:?}");
     assert_eq!(services[0].failure, Some(RolloutFailure::Paused));
 }
 

@@ -3,10 +3,13 @@
 use super::scale::unknown_service;
 use super::stop;
 use crate::apply::{Tx, jobs, replay};
-use crate::{ServiceKey, stopped_fault};
+use crate::{ServiceKey, State, is_up_to_date, stopped_fault};
 use jaco_model::command::{Reply, RestartTarget};
-use jaco_model::entity::{AuditType, Desired, InstanceState, Replica, Rollout, RolloutState, Slot};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName, WallMs};
+use jaco_model::entity::{
+    AuditType, Desired, Instance, InstanceState, Replica, Rollout, RolloutState, Slot,
+};
+use jaco_model::spec::{DeploymentSpec, ServiceSpec};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName, WallMs, level};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -88,6 +91,35 @@ pub(in crate::apply) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
             }
         }
     }
+}
+
+/// Replaces the instances that a rollback to `restored` would keep, although they have timed out
+/// under another `start_limit`. A node takes the limit from the instance's own revision, so it would
+/// go on enforcing the one that was rolled back.
+pub(in crate::apply) fn replace_timed_out(tx: &mut Tx<'_>, restored: &DeploymentSpec) {
+    if tx.state.feature_level() < level::WORKING_ROLLBACKS {
+        return;
+    }
+    for service in restored.services.values() {
+        for replica in slots(tx, &restored.name, &service.name) {
+            let needs_replacement = tx.state.instances_of(&replica.id).any(|instance| {
+                instance.desired == Desired::Run
+                    && is_up_to_date(tx.state, &replica, instance)
+                    && has_missed_other_limit(tx.state, instance, service)
+            });
+            if needs_replacement {
+                request_replacement(tx, &replica);
+            }
+        }
+    }
+}
+
+fn has_missed_other_limit(state: &State, instance: &Instance, restored: &ServiceSpec) -> bool {
+    let fault = instance.status.fault.as_ref();
+    let record = state.revision(&instance.deployment, instance.revision);
+    let own = record.and_then(|record| instance.spec_in(&record.spec));
+    fault.is_some_and(|fault| fault.code == ErrorCode::StartTimeout)
+        && own.is_some_and(|own| own.start_limit != restored.start_limit)
 }
 
 /// Resumes the service's rollout if it is paused, and returns its previous start time.

@@ -110,9 +110,18 @@ impl State {
         (undone.status == RevisionStatus::RolledBack && is_untouched).then_some(undone)
     }
 
-    /// Returns the newest earlier revision that was not rolled back and would change the current
-    /// one. This keeps a manual rollback from restoring a revision that has just failed.
+    /// Returns the revision that a rollback without a target restores.
     pub(crate) fn revision_before(&self, name: &DeploymentName) -> Option<&RevisionRecord> {
+        let passes_over_failed = self.feature_level() >= level::WORKING_ROLLBACKS;
+        self.newest_other_revision(name, passes_over_failed)
+    }
+
+    /// Returns the newest earlier revision that was not rolled back and would change the current one.
+    fn newest_other_revision(
+        &self,
+        name: &DeploymentName,
+        passes_over_failed: bool,
+    ) -> Option<&RevisionRecord> {
         let current = self.current(name)?;
         let earlier = (name.clone(), Revision(0))..(name.clone(), current.number);
         // The revision that the current one has restored may differ by the access rules that were kept.
@@ -120,8 +129,12 @@ impl State {
             self.feature_level() >= level::STRICT_ROLLBACKS
                 && current.restored_from == Some(record.number)
         };
+        let is_ruled_out = |record: &RevisionRecord| {
+            record.status == RevisionStatus::RolledBack
+                || (passes_over_failed && record.failure.is_some())
+        };
         let is_other = |record: &&RevisionRecord| {
-            record.status != RevisionStatus::RolledBack
+            !is_ruled_out(record)
                 && !is_restored(record)
                 && (&self.with_rotated_secrets(record), &record.images, &record.documents)
                     != (&current.spec, &current.images, &current.documents)
@@ -130,18 +143,22 @@ impl State {
         records.rev().find(is_other)
     }
 
-    /// Returns the advice for a paused rollout. It names a rollback only if that would restore a
-    /// revision that has not failed.
-    pub fn ways_after_paused_rollout(&self, name: &DeploymentName) -> &'static str {
+    /// Returns the advice for a paused rollout. Its rollback names a revision that has not failed,
+    /// so the command means the same at any feature level and after a further apply.
+    pub fn ways_after_paused_rollout(&self, name: &DeploymentName) -> String {
+        let apply = "correct the cause and apply again";
+        let passes_over_failed = true;
+        let Some(target) = self.newest_other_revision(name, passes_over_failed) else {
+            return apply.to_owned();
+        };
+        let rollback = format!("jaco rollback {name} --to {}", target.number);
         let changed_in = self.deployments.get(name).and_then(|own| own.data_changed_in);
-        match self.revision_before(name).filter(|record| record.failure.is_none()) {
-            Some(record) if changed_in.is_some_and(|changed_in| record.number < changed_in) => {
-                "correct the cause and apply again, which keeps the upgraded data; `jaco rollback \
-                 --restore-data` takes it back"
-            }
-            Some(_) => "correct the cause and apply again, or run `jaco rollback`",
-            None => "correct the cause and apply again",
+        if changed_in.is_some_and(|changed_in| target.number < changed_in) {
+            return format!(
+                "{apply}, which keeps the upgraded data; `{rollback} --restore-data` takes it back"
+            );
         }
+        format!("{apply}, or run `{rollback}`")
     }
 }
 
