@@ -125,7 +125,10 @@ impl Meter<'_> {
     fn run(&self, args: &[&str]) -> Result<()> {
         let output =
             Command::new(self.jaco).arg("--socket").arg(self.node.socket()).args(args).output()?;
-        ensure!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+        // The plan of a file that is too large to apply is complete, but ends with an error.
+        let is_too_large = String::from_utf8_lossy(&output.stdout).contains(" is too large: ");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success() || is_too_large, "{args:?}: {stderr}");
         Ok(())
     }
 }

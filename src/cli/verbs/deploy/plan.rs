@@ -100,6 +100,7 @@ pub(crate) struct Builds {
 }
 
 /// Requests a plan, prints it and returns it. It builds nothing, because a build moves local tags.
+/// Fails after the printing if the revision is too large.
 pub(crate) fn print(
     globals: &Globals,
     client: &Client,
@@ -113,7 +114,18 @@ pub(crate) fn print(
     }
     print_notes(globals, checked, &preview);
     show(globals, &preview, || list("Would build", &builds.images) + &text(&preview));
+    check_limits(&preview)?;
     Ok(preview)
+}
+
+/// Fails for files that exceed a limit, as for any that are invalid. Other objections leave a plan
+/// its success: an answer, a flag or a change in the cluster settles them before the apply.
+fn check_limits(preview: &PreviewView) -> Outcome {
+    let code = ErrorCode::LimitExceeded;
+    if preview.objections.iter().any(|objection| objection.code == code) {
+        return Err(Failure::Silent(code.exit_code()));
+    }
+    Ok(())
 }
 
 fn unbuilt_warning(images: &[String]) -> Fault {
@@ -395,6 +407,17 @@ mod tests {
         assert_eq!(text(&preview), format!("{refusal}Would ask first, or need --yes: b writes\n"));
         drop_questions(&mut preview);
         assert_eq!(text(&preview), refusal);
+    }
+
+    #[test]
+    fn only_an_objection_that_nothing_settles_fails_the_plan() {
+        let opposed = |code| PreviewView {
+            objections: vec![Fault::new(code, "no")],
+            ..PreviewView::default()
+        };
+        let too_large = check_limits(&opposed(ErrorCode::LimitExceeded));
+        std::assert_matches!(too_large, Err(Failure::Silent(1)));
+        check_limits(&opposed(ErrorCode::InUse)).unwrap();
     }
 
     #[test]
