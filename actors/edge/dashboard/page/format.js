@@ -64,6 +64,16 @@ export function fullTime(time) {
 }
 
 /**
+ * Replaces the UTC times in a message of the daemon by local ones. The value of a flag stays, so
+ * that its command still works.
+ * @param {string} text
+ */
+export function withLocalTimes(text) {
+  const time = /(?<=^|[ (])(?<!--[a-z-]+ )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g;
+  return text.replace(time, (utc) => (Number.isNaN(Date.parse(utc)) ? utc : fullTime(utc)));
+}
+
+/**
  * Formats the local time of day, after the date unless that is today.
  * @param {string | number} time
  */

@@ -4,7 +4,7 @@
 /** @import { Child } from "./dom.js" */
 /** @import { Resource } from "./live.js" */
 import { announce, h } from "./dom.js";
-import { fullTime, relative, words } from "./format.js";
+import { fullTime, relative, withLocalTimes, words } from "./format.js";
 import { keep, redraw } from "./live.js";
 
 /** @typedef {"ok" | "busy" | "waiting" | "warn" | "bad" | "done" | "off"} Tone */
@@ -76,11 +76,13 @@ export function exactly(time) {
 }
 
 /**
- * Shows a message of the daemon, in which backticks enclose commands.
+ * Shows a message of the daemon, in which backticks enclose commands. Its other times are shown in
+ * the browser's zone, like all on the page.
  * @param {string | null | undefined} text
  */
 export function prose(text) {
-  return text?.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
+  const parts = text?.split(/`([^`]+)`/);
+  return parts?.map((part, index) => (index % 2 ? h("code", {}, part) : withLocalTimes(part)));
 }
 
 /** @param {Child[]} children */

@@ -7,7 +7,7 @@
 /** @import { Subject } from "./view.js" */
 import { filtered, setFilter } from "../address.js";
 import { h } from "../dom.js";
-import { duration, fullTime, sentence } from "../format.js";
+import { duration, sentence } from "../format.js";
 import { keep, redraw } from "../live.js";
 import { commandList, empty, exactly, link, prose } from "../parts.js";
 import { otherOccurrence, timeField, timeForm } from "../time-form.js";
@@ -121,11 +121,10 @@ function verdict(tone, title, ...details) {
 }
 
 /**
- * Shows a message of the daemon with its times in the browser's zone, like all others of the view.
+ * Shows an error of the daemon as a sentence.
  * @param {Fault} fault
  * @returns {Child}
  */
 export function message(fault) {
-  const time = /(?<!--at )\d{4}-\d\d-\d\dT[\d:]{8}Z/g;
-  return prose(sentence(fault.message.replace(time, (utc) => fullTime(utc))));
+  return prose(sentence(fault.message));
 }

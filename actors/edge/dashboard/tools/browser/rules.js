@@ -9,6 +9,21 @@ export async function checkRules(page) {
   await roundsWithoutPromisingMore(page);
   await offersNoBadRevision(page);
   await quotesTheWayBack(page);
+  await showsTheTimesOfMessagesInItsZone(page);
+}
+
+/** @param {Page} page */
+async function showsTheTimesOfMessagesInItsZone(page) {
+  const utc = "2027-01-31T09:40:00Z";
+  const [before, , after] = await page.evaluate(
+    async ({ path, text }) => {
+      const { prose } = await import(path);
+      return prose(text).map(String);
+    },
+    { path: "/parts.js", text: `last at ${utc}: see \`jaco logs\`, or pass --at ${utc}` },
+  );
+  assert.equal(before, "last at 31 Jan 2027 15:10:00: see ");
+  assert.equal(after, `, or pass --at ${utc}`);
 }
 
 /** @param {Page} page */
