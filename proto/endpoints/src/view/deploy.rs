@@ -30,7 +30,7 @@ pub struct DocumentsRequest {
     /// Content of the configs that routes refer to, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub configs: BTreeMap<String, String>,
-    /// The caller's files. Sent only at feature level 5 and above.
+    /// The caller's files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<ProjectFiles>,
 }

@@ -45,7 +45,8 @@ pub struct InventoryRequest {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Inventory {
-    /// The volumes that exist, and whether a running container uses each.
+    /// The volumes that exist, and whether a running container uses each. Release 0.9.0 requires
+    /// the values, but only `writers` decides whether a volume is in use.
     pub volumes: BTreeMap<String, bool>,
     /// True for each path that exists. A path is omitted if that is unknown.
     pub paths: BTreeMap<String, bool>,
