@@ -5,16 +5,18 @@
 
 use crate::server::cluster_handle::Cluster;
 use jaco_endpoints::{
-    Access, DiscardLog, Endpoint, GetMetrics, JoinCluster, ListNodes, PlanNodeRemoval, RaiseLevel,
-    RecoverCluster, RejoinCluster, RemoveNode, Route,
+    Access, DiscardLog, Endpoint, GetMetrics, JoinCluster, ListNodes, ListVolumes, PlanNodeRemoval,
+    RaiseLevel, RecoverCluster, RejoinCluster, RemoveNode, Route,
 };
 use jaco_model::Fault;
 use jaco_model::level::FloorWait;
 
 /// The endpoints that are served during the wait, besides the public ones.
-const SERVED: [Route; 9] = [
+const SERVED: [Route; 10] = [
     GetMetrics::ROUTE,
     ListNodes::ROUTE,
+    // The question before a forced removal names the volumes that the cluster loses by it.
+    ListVolumes::ROUTE,
     PlanNodeRemoval::ROUTE,
     RemoveNode::ROUTE,
     RaiseLevel::ROUTE,

@@ -2,7 +2,7 @@
 
 use crate::server::backend::Membership;
 use crate::tests::Server;
-use jaco_endpoints::{GetCluster, GetSettings, GetVersion, ListNodes};
+use jaco_endpoints::{GetCluster, GetSettings, GetVersion, ListNodes, ListVolumes};
 use jaco_model::level::{self, FloorWait};
 
 #[actix_web::test]
@@ -13,6 +13,7 @@ async fn a_cluster_below_the_floor_shows_its_wait_and_refuses_the_rest() {
     *server.daemon.floor_wait.lock().unwrap() = Some(wait);
     assert_eq!(server.call(GetSettings {}).await.unwrap_err(), fault);
     server.call(ListNodes {}).await.unwrap();
+    server.call(ListVolumes {}).await.unwrap();
     let view = server.call(GetCluster {}).await.unwrap();
     assert_eq!(view.warnings.first(), Some(&fault));
     assert_eq!(view.features.unwrap().level, 8);
