@@ -13,7 +13,7 @@ pub(super) struct Area {
     pub(super) labs: &'static [&'static str],
 }
 
-pub(super) static AREAS: [Area; 17] = [
+pub(super) static AREAS: [Area; 20] = [
     Area {
         name: "the Raft log",
         paths: &["actors/control/raft/", "proto/wire/", "proto/codec/"],
@@ -22,6 +22,21 @@ pub(super) static AREAS: [Area; 17] = [
             "a_full_disk_stops_one_member_and_no_write",
             "kills_of_members_lose_and_double_no_write",
         ],
+    },
+    Area {
+        name: "the state machine and the router",
+        paths: &["actors/control/state/", "actors/wiring/"],
+        labs: &["seeds::seeds_9_to_16_pass"],
+    },
+    Area {
+        name: "cluster time",
+        paths: &[
+            "/cluster_time",
+            "/apply/cluster/clock",
+            "src/daemon/hub/clocks",
+            "lib/kit/src/clock",
+        ],
+        labs: &["cluster_time_ignores_a_leaders_wrong_clock"],
     },
     Area {
         name: "membership",
@@ -166,9 +181,18 @@ pub(super) static AREAS: [Area; 17] = [
         name: "installations and upgrades",
         paths: &["src/host/", "src/release/", "src/cli/provision/", "dist/"],
         labs: &[
-            "only_a_verified_release_is_installed_and_only_a_working_one_stays",
+            "only_a_verified_and_working_release_stays_and_release_0_1_is_replaced_by_hand",
             "three_commands_make_a_cluster_of_bare_hosts",
             "three_nodes_of_release_0_9_are_upgraded_under_load_or_not_at_all",
+        ],
+    },
+    Area {
+        name: "clusters below the floor",
+        paths: &["/floor.rs", "/apply/replay", "peers/src/transport/release"],
+        labs: &[
+            "release_0_1_is_upgraded_all_at_once",
+            "release_0_8_is_upgraded_all_at_once",
+            "release_0_8_is_upgraded_through_release_0_9",
         ],
     },
 ];

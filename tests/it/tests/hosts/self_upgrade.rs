@@ -1,4 +1,5 @@
-//! `jaco self-upgrade` and `jaco install` on one host: what is refused, downloads, and bad days.
+//! `jaco self-upgrade` and `jaco install` on one host: what is refused, downloads, bad days, and the
+//! changelog's step for a release that is too old.
 
 use std::fs;
 use std::process::Stdio;
@@ -7,12 +8,17 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::install::release::{CRASH, HANG, Publisher};
 use jaco_it::install::site::{Site, inventory, is_unchanged, script, shell};
-use jaco_lab::{Host, Lab, LabOptions, until, until_true};
-use serde_json::json;
+use jaco_it::{Container, Stack, probe};
+use jaco_lab::{Host, Lab, LabOptions, Release, until, until_true};
+use serde_json::{Value, json};
 
 const CURRENT: &str = concat!("jaco-v", env!("CARGO_PKG_VERSION"), "-linux-amd64");
 const NEXT: &str = "jaco-v99.0.0-linux-amd64";
 const TIMEOUT: Duration = Duration::from_mins(2);
+
+/// Prints the units, and the capabilities that the running daemon has got from them.
+const UNITS_IN_USE: &str = "cat /etc/systemd/system/jaco.service /etc/systemd/system/jaco.socket
+    grep CapBnd /proc/$(systemctl show --property MainPID --value jaco)/status";
 
 /// Serves the working directory over TLS behind a redirect, and a proxy that leads there.
 const SERVER: &str = r#"
@@ -70,6 +76,15 @@ impl Trial<'_> {
         )?;
         ensure!(left.is_empty(), "{left}");
         Ok(())
+    }
+
+    /// Returns the ID and start time of the only container of `shop`, which must run.
+    fn container_start(&self) -> Result<(String, Value)> {
+        let engine = self.host.engine();
+        let container = Container::of_deployment(&engine, "shop")?.pop().context("no container")?;
+        ensure!(container.state == "running", "{container:?}");
+        let started_at = engine.inspect(&container.id)?["State"]["StartedAt"].take();
+        Ok((container.id, started_at))
     }
 }
 
@@ -196,9 +211,47 @@ fn a_signed_release_replaces_the_daemon_once(t: &Trial<'_>) -> Result<()> {
     t.is_as_installed()
 }
 
+/// The unit of that release lacks capabilities. `fresh` is a host that has never had another version.
+fn the_first_release_is_replaced_only_by_hand(t: &Trial<'_>, fresh: &Host) -> Result<()> {
+    let old = t.publisher.dir().join("old");
+    fs::copy(Release::V0_1.binary()?, &old)?;
+    let (old, new) = (old.display(), t.site.jaco.display());
+    shell(t.host, &format!("{old} install; jaco cluster init"))?;
+    let stack = Stack::new("shop", json!({ "services": { "web": probe(json!({})) } }))?;
+    let apply = || script(t.host, &format!("jaco -o json apply {}", stack.path()))?.exits(0);
+    until("the release to run a service", TIMEOUT, || Ok(apply().ok()))?;
+    let container = t.container_start()?;
+
+    let install = format!("{new} -o json install");
+    t.fails(&install, 1, "version_skew", "--no-start")?;
+    shell(t.host, &format!("cmp {old} /usr/local/bin/jaco"))?;
+
+    let done = script(t.host, &format!("{install} --no-start"))?.exits(0)?.json()?;
+    ensure!(done["warnings"].to_string().contains("systemctl restart jaco"), "{done:#}");
+    // The installed file is now of this version, and only the process shows the release.
+    t.fails(&install, 1, "version_skew", Release::V0_1.version)?;
+    shell(
+        t.host,
+        &format!("cmp {old} /proc/$(systemctl show --property MainPID --value jaco)/exe"),
+    )?;
+
+    shell(t.host, "systemctl restart jaco")?;
+    until_true("the raise to the floor", TIMEOUT, || {
+        let view = script(t.host, "jaco -o json cluster status")?.json().unwrap_or_default();
+        Ok(view["features"]["level"] == Release::LAST.level)
+    })?;
+    t.is_as_installed()?;
+    let units = shell(t.host, UNITS_IN_USE)?;
+    ensure!(units == shell(fresh, UNITS_IN_USE)?, "the daemon runs with {units}");
+    let applied = apply()?.json()?;
+    ensure!(applied["changed"] == false, "{applied:#}");
+    ensure!(t.container_start()? == container, "the container was restarted or replaced");
+    Ok(())
+}
+
 #[test]
-fn only_a_verified_release_is_installed_and_only_a_working_one_stays() -> Result<()> {
-    let lab = Lab::up(LabOptions::new("self-upgrade", 2))?;
+fn only_a_verified_and_working_release_stays_and_release_0_1_is_replaced_by_hand() -> Result<()> {
+    let lab = Lab::up(LabOptions::new("self-upgrade", 3))?;
     let site = Site::of(&lab)?;
     let t = Trial { host: &site.servers[0], site, publisher: Publisher::new()? };
     let (jaco, keys) = (t.site.jaco.display(), t.publisher.dir().display());
@@ -217,5 +270,9 @@ fn only_a_verified_release_is_installed_and_only_a_working_one_stays() -> Result
         a_signed_release_replaces_the_daemon_once,
     ];
     steps.iter().try_for_each(|step| step(&t)).with_context(|| t.site.logs())?;
+
+    let servers = t.site.servers;
+    let t = Trial { host: &servers[1], ..t };
+    the_first_release_is_replaced_only_by_hand(&t, &servers[0]).with_context(|| t.site.logs())?;
     lab.down()
 }

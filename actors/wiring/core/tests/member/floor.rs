@@ -107,6 +107,25 @@ fn during_the_wait_only_the_cores_of_the_node_get_a_state_and_that_is_at_the_flo
 }
 
 #[test]
+fn neither_time_nor_a_user_raises_the_level_past_an_absent_old_member() {
+    let mut world = waiting_leader();
+    world.run(10_000);
+    world.submit(2, 12, Command::raise_level(FLOOR));
+    assert_eq!(last_refusal(&world).code, ErrorCode::VersionSkew);
+    assert_eq!(world.router.state().feature_level(), 8);
+}
+
+#[test]
+fn an_absent_member_that_has_run_the_last_release_holds_up_no_raise() {
+    let mut world = World::of(pair(8, "v0.9.0"));
+    let suspects = jaco_liveness_core::Effect::Suspects(["n2".into()].into());
+    world.router.from_liveness(world.now(), suspects);
+    boot(&mut world);
+    world.run(1_000);
+    assert_eq!((world.router.state().feature_level(), world.floor_wait), (FLOOR, None));
+}
+
+#[test]
 fn the_upgrade_of_the_last_member_ends_the_wait() {
     let mut world = waiting_leader();
     world.submit(2, 12, version_report("n2", "v0.9.0"));

@@ -1,11 +1,12 @@
-//! A running cluster that is older than the last release is upgraded on all its nodes at once.
+//! A running cluster that is older than the last release is upgraded on all its nodes at once, or
+//! through that release.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::cluster::node_identity;
-use jaco_it::{ALL, Cluster, Load, jaco_binary, keeper_on, with_classic_store};
+use jaco_it::{ALL, Cluster, Load, jaco_binary, keeper_on, with_classic_store, with_cluster_of};
 use jaco_lab::{Release, until, until_true};
 use serde_json::json;
 
@@ -17,6 +18,11 @@ const EARLY: usize = 2;
 
 const MAJORITY: [usize; 2] = [0, 1];
 
+/// The node whose daemon may start long after those of the others.
+const LATE: usize = 0;
+
+const PUNCTUAL: [usize; 2] = [1, EARLY];
+
 #[test]
 fn release_0_1_is_upgraded_all_at_once() -> Result<()> {
     upgrade(Release::V0_1)
@@ -25,6 +31,30 @@ fn release_0_1_is_upgraded_all_at_once() -> Result<()> {
 #[test]
 fn release_0_8_is_upgraded_all_at_once() -> Result<()> {
     upgrade(Release::V0_8)
+}
+
+/// The last release waits a day before it raises the level, so the first new daemon finds the cluster
+/// below the floor. That daemon is the learner, and needs the leader of the last release for the raise.
+#[test]
+fn release_0_8_is_upgraded_through_release_0_9() -> Result<()> {
+    let last = Release::LAST.binary()?;
+    let new = jaco_binary()?;
+    with_cluster_of(&Release::V0_8.binary()?, "two-steps", 2, 2, |c| {
+        let members = [0, 1];
+        for node in members {
+            c.node_mut(node).daemon().restart_as(&last)?;
+            c.healthy(&members)?;
+        }
+        has_level(c, Release::V0_8.level)?;
+
+        let learner = 1 - c.leader(&members)?;
+        c.node_mut(learner).daemon().restart_as(&new)?;
+        has_level(c, Release::LAST.level)?;
+        c.healthy(&members)?;
+
+        c.node_mut(learner).daemon().restart_as(&last)?;
+        c.healthy(&members).context("the way back").map(drop)
+    })
 }
 
 fn upgrade(release: Release) -> Result<()> {
@@ -37,7 +67,12 @@ fn upgrade(release: Release) -> Result<()> {
         one_node_alone_names_the_way(c, &new).context("with one new node")?;
         the_old_majority_goes_on(c).context("with one new node")?;
 
-        restart_all(c, &new)?;
+        stop_all_and_replace_their_binary(c, &new)?;
+        if release == Release::V0_8 {
+            the_others_wait_for_a_late_node(c, release).context("with one node off")?;
+        }
+        ALL.iter().try_for_each(|node| c.node_mut(*node).start_if_stopped())?;
+        c.healthy(&ALL)?;
         has_level(c, Release::LAST.level)?;
         each_node_serves_the_route(c)?;
         trial.nothing_changes(c).context("before the raise")?;
@@ -52,7 +87,8 @@ fn upgrade(release: Release) -> Result<()> {
         }
         trial.a_new_revision_repeats_no_init_container(c)?;
         the_volume_is_kept(c, release)?;
-        trial.stored_content_starts_a_replica(c)
+        trial.stored_content_starts_a_replica(c)?;
+        the_volume_is_deleted_on_request(c)
     })
 }
 
@@ -82,21 +118,38 @@ fn the_old_majority_goes_on(c: &Cluster) -> Result<()> {
 }
 
 /// The proxies and the mesh helpers of the release stay, as they do at `systemctl restart`.
-fn restart_all(c: &mut Cluster, new: &Path) -> Result<()> {
+fn stop_all_and_replace_their_binary(c: &mut Cluster, new: &Path) -> Result<()> {
     ALL.iter().try_for_each(|node| c.node_mut(*node).daemon().stop())?;
     for node in ALL {
         let node = c.node_mut(node);
         node.set_client(new);
         node.daemon().set_binary(new);
-        node.daemon().spawn()?;
     }
-    c.healthy(&ALL).map(drop)
+    Ok(())
+}
+
+fn the_others_wait_for_a_late_node(c: &mut Cluster, release: Release) -> Result<()> {
+    PUNCTUAL.iter().try_for_each(|node| c.node_mut(*node).daemon().spawn())?;
+    let cause = format!("{} runs {}", c.node(LATE).name(), release.version);
+    for node in PUNCTUAL.map(|node| c.node(node)) {
+        until_true(&format!("{} to name the late node", node.name()), TIMEOUT, || {
+            let view = node.view().unwrap_or_default();
+            Ok(view["leader"].is_string() && view["warnings"].to_string().contains(&cause))
+        })?;
+        let status = node.jaco(&["cluster", "status"])?;
+        ensure!(status.stdout.contains("waits for its upgrade"), "{status:?}");
+        let error = node.fails(1, &["scale", "shop/web=1"])?;
+        ensure!(error["code"] == "version_skew", "{error:#}");
+        Load::until_served(node.host(), TIMEOUT)?;
+    }
+    Ok(())
 }
 
 fn has_level(c: &Cluster, level: u32) -> Result<()> {
     for node in c.nodes() {
         until_true(&format!("level {level} on {}", node.name()), TIMEOUT, || {
-            Ok(node.view()?["features"]["level"] == level)
+            // A daemon that has just started has no view until it has replayed its log.
+            Ok(node.view().is_ok_and(|view| view["features"]["level"] == level))
         })?;
     }
     Ok(())
@@ -115,15 +168,29 @@ fn a_first_token_works(c: &Cluster) -> Result<()> {
 
 /// The volume of the release is safe from a prune, and the next container gets it.
 fn the_volume_is_kept(c: &Cluster, release: Release) -> Result<()> {
+    let home = c.node(node_of_the_volume(c)?);
     if release == Release::V0_1 {
         // That release has created it without the option that keeps a prune away.
-        let host = c.node(node_of_the_volume(c)?).host();
-        until("a keeper for the volume", TIMEOUT, || keeper_on(host))?;
+        until("a keeper for the volume", TIMEOUT, || keeper_on(home.host()))?;
     }
+    let old_id = home.container("shop", "store")?.id;
     c.node(0).ok(&["--yes", "restart", "shop/store"])?;
-    let file = until("the next container", TIMEOUT, || Ok(file_in_the_volume(c).ok()))?;
-    ensure!(fs::read_to_string(file)? == release.version, "the volume has other data");
+    until_true("the next container", TIMEOUT, || {
+        let container = home.container("shop", "store");
+        Ok(container.is_ok_and(|container| container.id != old_id && container.is_ready()))
+    })?;
+    let content = fs::read_to_string(file_in_the_volume(c)?)?;
+    ensure!(content == release.version, "the volume has other data");
     Ok(())
+}
+
+/// Docker removes no volume that a keeper still mounts.
+fn the_volume_is_deleted_on_request(c: &Cluster) -> Result<()> {
+    let home = c.node(node_of_the_volume(c)?);
+    let has_volume = || home.volume_directory("jaco_shop_data").is_ok();
+    ensure!(has_volume(), "the volume has another name");
+    c.node(0).ok(&["--yes", "delete", "shop", "--volumes"])?;
+    until_true("the removal of the volume", TIMEOUT, || Ok(!has_volume()))
 }
 
 /// Returns a path that leads through the container of `store`.
