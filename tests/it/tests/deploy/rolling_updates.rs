@@ -65,7 +65,17 @@ fn site(color: &str, monitor: &str) -> Value {
 
 #[test]
 fn the_old_replica_is_a_reserve() -> Result<()> {
-    with_node("reserve", |node| update_and_fail_an_update(node))
+    with_node("reserve", |node| {
+        update_and_fail_an_update(node)?;
+        a_deletion_closes_the_port(node)
+    })
+}
+
+fn a_deletion_closes_the_port(node: &Node) -> Result<()> {
+    node.post(PORTS[1], "/health/ok")?;
+    node.ok(&["delete", "site"])?;
+    ensure!(node.post(PORTS[1], "/health/ok").is_err(), "the port is still open");
+    Ok(())
 }
 
 fn update_and_fail_an_update(c: &Node) -> Result<()> {

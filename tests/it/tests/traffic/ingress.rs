@@ -197,7 +197,7 @@ fn a_custom_certificate_is_served_on_every_node(c: &Cluster) -> Result<()> {
         let (status, _) = curl(node, &[&stranger[..], &["https://other.test/"]].concat())?;
         ensure!(status == 0, "a name that is not served got {status}");
     }
-    let shown = c.node(1).json(&["get", "deployment", "vault"])?;
+    let shown = c.node(1).json(&["get", "deployment", "vault"])?.exits(0)?;
     ensure!(!shown.stdout.contains("PRIVATE KEY"), "the key is shown");
     Ok(())
 }
