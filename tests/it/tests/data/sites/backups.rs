@@ -1,4 +1,5 @@
 //! An application is backed up under load, and each backup has its rows and files from one instant.
+//! `upgrade` does this with WordPress.
 
 use std::time::SystemTime;
 
@@ -10,11 +11,6 @@ use jaco_lab::ledger::Commit;
 use serde_json::{Value, json};
 
 const BACKUPS: usize = 2;
-
-#[test]
-fn wordpress_is_restored_whole() -> Result<()> {
-    back_up_and_restore(Application::WordPress)
-}
 
 #[test]
 fn gitea_with_postgres_is_restored_whole() -> Result<()> {

@@ -33,6 +33,8 @@ fn a_site_of_release_0_9_takes_the_line_and_keeps_its_backups() -> Result<()> {
         upgrade(c, &new)?;
         ensure!(containers(c, &site)? == before, "the upgrade has replaced a container");
         take_the_line(c, &mut site, &keys)?;
+        // The move has interrupted the user, and this backup must be one under load.
+        await_writes(&writer, now())?;
         let of_project = Backup::take(c, &site)?;
         writes.extend(await_writes(&writer, now())?);
         drop(writer);
