@@ -15,7 +15,7 @@ use jaco_lab::{GitServer, until_true};
 use serde_json::json;
 
 use crate::cases::{expect, last_error, with_cases};
-use crate::trial::{Phase, Trial, is_cleaned_up, roles};
+use crate::trial::{Phase, Trial, is_cleaned_up, is_unchanged, roles};
 
 /// Leaves a table for each version in which the init scripts have run.
 const INIT_SCRIPT: &str = r#"psql --command="CREATE TABLE initialized_by_$PG_MAJOR ()""#;
@@ -37,10 +37,10 @@ fn each_layout_is_upgraded_with_all_that_it_has() -> Result<()> {
         let git = cases.cluster.start_git_server()?;
         cases.cluster.healthy(&[0])?;
         cases.run_alone("from Alpine to Debian", "alpine", from_alpine_to_debian);
+        cases.run_alone("pgvector", "vectors", pgvector);
         cases.run_alone("./pgdata, from Debian to Alpine", "path", project_path);
         cases.run_alone("a hardened service with its own PGDATA", "hardened", hardened_service);
         cases.run_alone("a way back without the old copy", "backup", way_back_by_backup);
-        cases.run_alone("pgvector", "vectors", pgvector);
         cases.run_alone("an image that upgrades its own data", "auto", self_upgrading_image);
         cases.run_alone("a rollout that fails after the switch", "failing", failing_rollout);
         cases.run_alone("a follow", "followed", |c, shop| follow(c, shop, &git));
@@ -221,8 +221,9 @@ fn pgvector(c: &Cluster, shop: &mut Shop) -> Result<()> {
     shop.sql(c, "ALTER TABLE items SET (parallel_workers = 2)")?;
     shop.sql(c, "ALTER SYSTEM SET maintenance_work_mem = '256MB'")?;
     shop.set_image(V18);
-    shop.refuses(c, &["apply", "--upgrade-data"], &["extension", "vector"])
+    shop.refuses(c, &["apply", "--upgrade-data"], &["extension", "vector (in shop)"])
         .context("an image without the extension")?;
+    is_unchanged(c, shop, 16)?;
     shop.set_image(Pgvector18);
     shop.refuses(c, &["apply"], &["--upgrade-data"])?;
     shop.upgrade(c, Pgvector18)?;

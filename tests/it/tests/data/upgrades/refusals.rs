@@ -9,7 +9,7 @@ use jaco_lab::{ContainerProcess, SmallDisk, until_true};
 use serde_json::json;
 
 use crate::cases::with_cases;
-use crate::trial::{Phase, Trial, is_cleaned_up, roles};
+use crate::trial::{Phase, Trial, is_unchanged};
 
 const UPGRADE: [&str; 2] = ["apply", "--upgrade-data"];
 
@@ -28,7 +28,7 @@ struct Obstacle {
     words: &'static [&'static str],
 }
 
-const OBSTACLES: [Obstacle; 14] = [
+const OBSTACLES: [Obstacle; 13] = [
     Obstacle {
         name: "a closed database",
         create: &["CREATE DATABASE attic ALLOW_CONNECTIONS false"],
@@ -84,15 +84,6 @@ const OBSTACLES: [Obstacle; 14] = [
         create: &["ALTER DATABASE postgres SET operator_precedence_warning = on"],
         remove: &["ALTER DATABASE postgres RESET ALL"],
         words: &["the database postgres", "operator_precedence_warning", "RESET"],
-    },
-    Obstacle {
-        name: "in the trial, a missing extension",
-        create: &[
-            "CREATE EXTENSION pg_trgm",
-            "UPDATE pg_extension SET extname = 'geocoder' WHERE extname = 'pg_trgm'",
-        ],
-        remove: &["DROP EXTENSION geocoder"],
-        words: &["geocoder (in shop)"],
     },
     Obstacle {
         name: "in the trial, a materialized view that relies on search_path",
@@ -294,12 +285,4 @@ fn little_room(c: &Cluster, shop: &Shop, disk: &SmallDisk) -> Result<()> {
     refused?;
     c.healthy(&[0])?;
     is_unchanged(c, shop, 13)
-}
-
-fn is_unchanged(c: &Cluster, shop: &Shop, major: u8) -> Result<()> {
-    shop.check(c, major)?;
-    is_cleaned_up(c)?;
-    let roles = roles(c, shop.name)?;
-    ensure!(roles == ["primary"], "the copies are {roles:?}");
-    Ok(())
 }

@@ -191,6 +191,15 @@ fn occupy(c: &Cluster, shop: &Shop) -> Result<Vec<ContainerProcess>> {
     })
 }
 
+/// Checks that the shop has all rows on this version, and that nothing of an upgrade is left.
+pub(crate) fn is_unchanged(c: &Cluster, shop: &Shop, major: u8) -> Result<()> {
+    shop.check(c, major)?;
+    is_cleaned_up(c)?;
+    let roles = roles(c, shop.name)?;
+    ensure!(roles == ["primary"], "the copies are {roles:?}");
+    Ok(())
+}
+
 /// Waits until the new copy is gone, and so is each container that is not a service's.
 pub(crate) fn is_cleaned_up(c: &Cluster) -> Result<()> {
     nothing_is_left(c)?;
