@@ -61,7 +61,7 @@ pub fn await_phase(node: &Node, id: u64, phase: &str) -> Result<()> {
 
 /// Waits until an operation has ended, and returns it.
 pub fn await_end(node: &Node, id: u64) -> Result<Value> {
-    until("the end of the move", TIMEOUT, || {
+    until("the end of the operation", TIMEOUT, || {
         Ok(operation(node, id).ok().filter(|operation| operation["ended"] == true))
     })
     .with_context(|| format!("{:?}", operation(node, id)))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::deploy::shop;
-use jaco_it::{Cluster, Run, Runbook, Stack, import_stock_images, list, probe, with_cluster};
+use jaco_it::{Cluster, Runbook, Stack, import_stock_images, list, probe, with_cluster};
 use jaco_lab::{Pebble, PebbleOptions, until, until_true};
 use serde_json::{Value, json};
 
@@ -107,7 +107,7 @@ fn sql(c: &Cluster, statement: &str) -> Result<String> {
     until("the database", TIMEOUT, || {
         let Ok(db) = c.node(HOME).container("shop", "db") else { return Ok(None) };
         let psql = ["exec", &db.id, "psql", "--username=postgres", "-qtA", "--command", statement];
-        Ok(Run::of(&mut c.node(HOME).host().docker(psql))?.exits(0).ok().map(|run| run.stdout))
+        Ok(c.node(HOME).host().docker_output(&psql).ok())
     })
 }
 

@@ -19,7 +19,7 @@ fn interruptions_cause_no_outage() -> Result<()> {
     with_cluster("interrupt", 2, 2, |c| {
         let web = probe(json!({
             "ports": ["8081:8080"],
-            "deploy": { "placement": { "constraints": ["node.hostname == node-1"] } },
+            "deploy": { "placement": c.node(0).placement() },
             "x-jaco": { "routes": [{ "domain": "shop.test", "port": 8080, "tls": "off" }] },
         }));
         c.node(0).deploy("shop", json!({ "services": { "web": web } }))?;

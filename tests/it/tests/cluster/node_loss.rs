@@ -96,8 +96,7 @@ fn new_address(c: &Cluster, node: usize) -> Ipv4Addr {
 
 fn move_host(c: &Cluster, node: usize, from: Ipv4Addr, to: Ipv4Addr) -> Result<()> {
     for (verb, address) in [("del", from), ("add", to)] {
-        let args = ["address", verb, &format!("{address}/24"), "dev", "eth0"];
-        output(c.node(node).host().command("ip").args(args))?;
+        c.node(node).host().ip(&format!("address {verb} {address}/24 dev eth0"))?;
     }
     Ok(())
 }
@@ -161,7 +160,7 @@ fn a_host_is_emptied_for_maintenance(c: &Cluster, home: usize) -> Result<()> {
 
     // A global service is drained last, even though its own deployment does not change.
     let agent = probe(json!({ "deploy": { "mode": "global" } }));
-    cli.ok(&["apply", &Stack::new("agents", json!({ "services": { "agent": agent } }))?.path()])?;
+    cli.deploy("agents", json!({ "services": { "agent": agent } }))?;
     let refused = cli.json(&["node", "drain", host])?.exits(1)?.error()?;
     ensure!(refused["code"] == "in_use" && refused["details"]["by"] == "shop-db-0", "{refused:#}");
     let drained = cli.ok(&["node", "drain", free])?;

@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Stack, probe, with_cluster};
+use jaco_it::{Cluster, Node, probe, with_cluster};
 use jaco_lab::{until, until_true};
 use serde_json::json;
 
@@ -50,15 +50,14 @@ impl Follower {
 #[test]
 fn followed_logs_leak_nothing_and_delay_nothing() -> Result<()> {
     with_cluster("followed", 2, 2, |c| {
-        let deploy = json!({ "placement": { "constraints": ["node.hostname == node-1"] } });
+        let deploy = json!({ "placement": c.node(0).placement() });
         let services = json!({
             "quiet": probe(json!({ "deploy": deploy })),
             "loud": probe(json!({ "deploy": deploy, "ports": ["8081:8080"] })),
         });
-        let stack = Stack::new("shop", json!({ "services": services }))?;
         // The reader is no voter, so its writes cross the same port as its logs.
         let (source, reader) = (c.node(0), c.node(1));
-        source.apply(&stack)?;
+        source.deploy("shop", json!({ "services": services }))?;
         until("the port", TIMEOUT, || Ok(source.get("http://127.0.0.1:8081/").ok()))?;
         write_and_check_probes(c, "before")?;
         c.healthy(&[0, 1])?;

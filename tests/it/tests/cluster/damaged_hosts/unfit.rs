@@ -25,10 +25,7 @@ const WELL: usize = 2;
 fn an_unfit_host_is_named_gets_no_work_and_returns() -> Result<()> {
     with_cluster("unfit", 3, 0, |c| {
         let disk = c.node_mut(SMALL).restart_on_small_disk(64 << 20)?;
-        c.node(SMALL).init("prod")?;
-        c.join(FLUSHED, SMALL)?;
-        c.join(WELL, SMALL)?;
-        c.healthy(&ALL)?;
+        c.form("prod", ALL.len())?;
         deploy(c, 1)?;
         with_a_frozen_disk(c, &disk).context("a frozen disk")?;
         with_a_full_disk(c, &disk).context("a full disk")?;
@@ -99,8 +96,8 @@ fn after_nft_flush(c: &Cluster) -> Result<()> {
     c.node(FLUSHED).host().restart_engine()?;
     c.healthy(&ALL)?;
     for kind in ["container", "network", "image"] {
-        let listed = Run::of(&mut c.node(FLUSHED).host().docker([kind, "ls"]))?.exits(0)?;
-        ensure!(!listed.stdout.contains("jaco-trial"), "the trial has left a {kind}");
+        let listed = c.node(FLUSHED).host().docker_output(&[kind, "ls"])?;
+        ensure!(!listed.contains("jaco-trial"), "the trial has left a {kind}");
     }
     Ok(())
 }

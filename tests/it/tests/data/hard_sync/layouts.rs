@@ -3,7 +3,7 @@
 //! A backup with `capture: postgres` needs a WAL receiver with both kinds of login, and only one host.
 
 use anyhow::{Context, Result};
-use jaco_it::{Cluster, Stack, with_cluster};
+use jaco_it::{Cluster, with_cluster};
 use jaco_lab::ImageFiles;
 use serde_json::{Value, json};
 
@@ -99,6 +99,6 @@ fn back_up(c: &Cluster, name: &str, version: u8, mut service: Value) -> Result<(
     service["healthcheck"] = json!({ "test": is_ready, "interval": "1s", "retries": 120 });
     service["x-jaco"] = json!({ "capture": "postgres", "backup": { "to": "local" } });
     let compose = json!({ "services": { "db": service }, "volumes": { "data": {} } });
-    c.node(0).ok(&["apply", &Stack::new(name, compose)?.path()])?;
+    c.node(0).deploy(name, compose)?;
     c.node(0).ok(&["volume", "backup", &format!("{name}/db")]).map(drop)
 }

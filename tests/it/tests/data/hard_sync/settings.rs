@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::data::bank::{Bank, Storage, copy_entries, first_volume};
 use jaco_it::data::standbys;
 use jaco_it::data::sync::{self, HOLDER, Loss, PRIMARY, THIRD, is_in_sync, with_three_nodes};
-use jaco_it::{Cluster, Stack, jaco_binary, pause, with_disks};
+use jaco_it::{Cluster, jaco_binary, pause, with_disks};
 use jaco_lab::ledger::{DATA, Database, Ledger};
 use jaco_lab::until_true;
 use serde_json::{Value, json};
@@ -182,7 +182,7 @@ fn two_servers_or_none_are_never_in_sync() -> Result<()> {
                 "services": services,
                 "volumes": { "one": {}, "two": {} },
             });
-            node.ok(&["apply", &Stack::new(name, compose)?.path()])?;
+            node.deploy(name, compose)?;
             let status = || node.jaco(&["status", name]);
             until_true(remedy, standbys::TIMEOUT, || {
                 let shown = status()?.stdout;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::moves::{TIMEOUT, pinned};
-use jaco_it::{Cluster, Stack, list, probe, with_cluster};
+use jaco_it::{Cluster, list, probe, with_cluster};
 use jaco_lab::until_true;
 use serde_json::json;
 
@@ -28,11 +28,8 @@ fn a_deployment_is_gathered_and_moves_as_a_whole() -> Result<()> {
         for (index, name) in SERVICES.into_iter().enumerate() {
             apart = pinned(apart, name, c.node(index));
         }
-        let stack = Stack::new("shop", apart)?;
-        let apply = ["apply", &stack.path()];
-        node.ok(&apply)?;
-        stack.write(compose.clone())?;
-        node.ok(&apply)?;
+        let stack = node.deploy("shop", apart)?;
+        node.redeploy(&stack, compose.clone())?;
         for (index, name) in SERVICES.into_iter().enumerate() {
             fs::write(note(c, index, name)?, name)?;
         }
@@ -40,13 +37,13 @@ fn a_deployment_is_gathered_and_moves_as_a_whole() -> Result<()> {
         let mut with_keys = compose.clone();
         with_keys["x-jaco"] = json!({ "standby": { "node": c.node(2).name() } });
         stack.write(with_keys)?;
-        let error = refused(node, &apply, "validation_failed")?.to_string();
+        let error = refused(node, &["apply", &stack.path()], "validation_failed")?.to_string();
         let command = error.split('`').find_map(|quoted| quoted.strip_prefix("jaco "));
         let words = command.context(error.clone())?.split(' ').chain(["--yes"]);
         let moves = node.ok(&Vec::from_iter(words))?;
         ensure!(list(&moves)?.len() == SERVICES.len(), "{moves:#}");
         let gathered = containers_with_notes(c, 0)?;
-        node.ok(&apply)?;
+        node.apply(&stack)?;
         ensure!(containers_with_notes(c, 0)? == gathered, "the key has replaced a container");
 
         until_true("the standby", TIMEOUT, || {
@@ -58,8 +55,7 @@ fn a_deployment_is_gathered_and_moves_as_a_whole() -> Result<()> {
         node.ok(&["--yes", "move", "shop/web", "--to", c.node(1).name()])?;
         let moved = containers_with_notes(c, 1).context("after the move of a member")?;
 
-        stack.write(compose)?;
-        node.ok(&apply)?;
+        node.redeploy(&stack, compose)?;
         ensure!(containers_with_notes(c, 1)? == moved, "its removal has replaced a container");
         Ok(())
     })

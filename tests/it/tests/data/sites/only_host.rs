@@ -2,11 +2,11 @@
 //! backups.
 
 use std::fs;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::data::sites::{Keys, TIMEOUT, Website, await_writes};
-use jaco_it::{Cluster, Node, Run, now, pause, with_disks};
+use jaco_it::{Cluster, Node, Run, now, pause, unix_ms, with_disks};
 use jaco_lab::applications::Application;
 use jaco_lab::{SftpServer, until_every};
 use jaco_model::WallMs;
@@ -61,7 +61,7 @@ fn add_target(node: &Node, target: &SftpServer, flags: &[&str]) -> Result<Value>
 
 /// Waits for a backup of a time after this call that has not paused PostgreSQL.
 fn await_continued_backup(c: &Cluster) -> Result<()> {
-    let called_at = WallMs(now().duration_since(UNIX_EPOCH)?.as_millis().try_into()?);
+    let called_at = WallMs(unix_ms());
     let mut view = Value::Null;
     until_every("a continued backup", TIMEOUT, Duration::from_millis(500), || {
         view = c.node(0).api().get("/v1/status")?["deployments"][0]["frequent_backups"][0].take();

@@ -3,11 +3,12 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
+use jaco_it::data::moves::await_end;
 use jaco_it::{Cluster, Run, Runbook, list, with_cluster};
 use jaco_lab::{SftpServer, until, until_true};
 use serde_json::{Value, json};
 
-use super::{TIMEOUT, backups, begin_backup, ended};
+use super::{TIMEOUT, backups, begin_backup};
 
 const PAGE: &str = "reference/backups.md";
 const MEMBERS: [usize; 3] = [0, 1, 2];
@@ -18,16 +19,8 @@ const NEW: usize = 4;
 #[test]
 fn postgresql_is_restored_in_every_way() -> Result<()> {
     with_cluster("restores", 5, 3, |c| {
-        c.lab().import_postgres()?;
         let server = SftpServer::start(c.lab().address())?;
-        let manual = Runbook::with_target(&server.url())?;
-        fs::copy(server.identity(), manual.dir().join("backup.key"))?;
-        fs::write(manual.dir().join("password.txt"), "secret")?;
-        fs::write(manual.dir().join("compose.yaml"), Runbook::file(PAGE, "compose.yaml")?)?;
-        let added = manual.run(c, "reference/backups.md#Add a target", &[0])?;
-        let password = added.lines().find_map(|line| line.strip_prefix("Password: "));
-        fs::write(manual.dir().join("offsite.password"), password.context("no password")?)?;
-        manual.shell(c, 0, "jaco apply")?.exits(0)?;
+        let manual = open_shop(c, &server, &Runbook::file(PAGE, "compose.yaml")?)?;
         sql(c, "shop", "CREATE TABLE orders AS SELECT 1 AS n")?;
         manual.run(c, "reference/backups.md#Back up a service", &[0])?;
 
@@ -42,6 +35,20 @@ fn postgresql_is_restored_in_every_way() -> Result<()> {
         restic.arg("--password-file").arg(manual.dir().join("offsite.password"));
         Run::of(restic.args(["check", "--read-data"]))?.exits(0).map(drop)
     })
+}
+
+/// Adds the target as the manual does, and applies a compose file, on the first host.
+pub(crate) fn open_shop(c: &mut Cluster, server: &SftpServer, compose: &str) -> Result<Runbook> {
+    c.lab().import_postgres()?;
+    let manual = Runbook::with_target(&server.url())?;
+    fs::copy(server.identity(), manual.dir().join("backup.key"))?;
+    fs::write(manual.dir().join("password.txt"), "secret")?;
+    fs::write(manual.dir().join("compose.yaml"), compose)?;
+    let added = manual.run(c, "reference/backups.md#Add a target", &[0])?;
+    let password = added.lines().find_map(|line| line.strip_prefix("Password: "));
+    fs::write(manual.dir().join("offsite.password"), password.context("no password")?)?;
+    manual.shell(c, 0, "jaco apply")?.exits(0)?;
+    Ok(manual)
 }
 
 /// Returns the hosts on which the database of a deployment runs, with its containers.
@@ -62,7 +69,7 @@ pub(crate) fn sql(c: &Cluster, deployment: &str, statement: &str) -> Result<Stri
         ensure!(servers.len() <= 1, "several servers run: {servers:?}");
         let Some((node, id)) = servers.first() else { return Ok(None) };
         let psql = ["exec", id, "psql", "--username=postgres", "-qtA", "--command", statement];
-        Ok(Run::of(&mut c.node(*node).host().docker(psql))?.exits(0).ok().map(|run| run.stdout))
+        Ok(c.node(*node).host().docker_output(&psql).ok())
     })
 }
 
@@ -158,7 +165,7 @@ fn while_the_leader_is_lost(c: &mut Cluster) -> Result<()> {
     c.node_mut(leader).daemon().kill()?;
     c.leader(&Vec::from_iter(MEMBERS.into_iter().filter(|node| *node != leader)))?;
     c.node_mut(leader).daemon().start_again()?;
-    let operation = ended(c.node(leader), id)?;
+    let operation = await_end(c.node(leader), id)?;
     let has_succeeded = operation["phase"] == "succeeded";
     ensure!(has_succeeded || leader == home, "{operation:#}");
     c.healthy(&MEMBERS)?;

@@ -9,7 +9,7 @@ use jaco_it::{Cluster, Node, Runbook, list, with_cluster};
 use jaco_lab::{Release, SftpServer, until_true};
 
 use super::TIMEOUT;
-use super::database::sql;
+use super::database::{open_shop, sql};
 
 const FIRST: usize = 0;
 const SECOND: usize = 1;
@@ -41,7 +41,7 @@ const ORDERS: &str = "SELECT string_agg(n::text, ' ' ORDER BY n) FROM orders";
 fn one_host_goes_back_to_a_minute_and_is_replaced_from_its_frequent_backups() -> Result<()> {
     with_cluster("frequent", 2, 1, |c| {
         let server = SftpServer::start(c.lab().address())?;
-        let manual = open_shop(c, &server)?;
+        let manual = open_shop(c, &server, PROJECT)?;
         sql(c, "shop", "CREATE TABLE orders AS SELECT 1 AS n")?;
         // It takes the repository from the first frequent backup, which may still run.
         output(c, &manual, "jaco volume backup shop/")?;
@@ -64,20 +64,6 @@ fn one_host_goes_back_to_a_minute_and_is_replaced_from_its_frequent_backups() ->
         the_project_goes_back(c, &manual, &before).context("a restore")?;
         a_new_host_takes_over(c, &manual).context("a total loss")
     })
-}
-
-/// Adds the target and applies the project, on the first host.
-fn open_shop(c: &mut Cluster, server: &SftpServer) -> Result<Runbook> {
-    c.lab().import_postgres()?;
-    let manual = Runbook::with_target(&server.url())?;
-    fs::copy(server.identity(), manual.dir().join("backup.key"))?;
-    fs::write(manual.dir().join("password.txt"), "secret")?;
-    fs::write(manual.dir().join("compose.yaml"), PROJECT)?;
-    let added = manual.run(c, "reference/backups.md#Add a target", &[FIRST])?;
-    let password = added.lines().find_map(|line| line.strip_prefix("Password: "));
-    fs::write(manual.dir().join("offsite.password"), password.context("no password")?)?;
-    output(c, &manual, "jaco apply")?;
-    Ok(manual)
 }
 
 fn output(c: &mut Cluster, manual: &Runbook, line: &str) -> Result<String> {
@@ -165,7 +151,7 @@ fn release_0_9_takes_over_the_frequent_backups_of_this_version() -> Result<()> {
     with_cluster("frequent-last", 2, 1, |c| {
         c.node_mut(SECOND).daemon().restart_as(&Release::LAST.binary()?)?;
         let server = SftpServer::start(c.lab().address())?;
-        let manual = open_shop(c, &server)?;
+        let manual = open_shop(c, &server, PROJECT)?;
         sql(c, "shop", "CREATE TABLE orders AS SELECT 1 AS n")?;
         output(c, &manual, "jaco volume backup shop/")?;
         sql(c, "shop", "INSERT INTO orders VALUES (2)")?;

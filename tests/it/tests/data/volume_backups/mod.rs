@@ -22,7 +22,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Node, list};
-use jaco_lab::until;
 use serde_json::Value;
 
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -35,14 +34,6 @@ fn backups(node: &Node, group: &str) -> Result<Vec<Value>> {
 /// Starts a backup, and returns the id of its operation.
 fn begin_backup(node: &Node, group: &str) -> Result<u64> {
     node.ok(&["volume", "backup", "--detach", group])?["id"].as_u64().context("no id")
-}
-
-/// Waits until an operation has ended, and returns it.
-fn ended(node: &Node, id: u64) -> Result<Value> {
-    until("the end of the operation", TIMEOUT, || {
-        let operation = node.api().get(&format!("/v1/operations/{id}")).ok();
-        Ok(operation.filter(|operation| operation["ended"] == true))
-    })
 }
 
 fn backup_fails(node: &Node, group: &str, code: &str) -> Result<()> {

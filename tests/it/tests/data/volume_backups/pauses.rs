@@ -6,12 +6,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use jaco_it::data::moves::await_end;
 use jaco_it::{Cluster, Node, Run, unix_ms};
 use jaco_lab::{until, until_every, until_true};
 use serde_json::json;
 
 use super::bad_days::{GROUP, Shop};
-use super::{TIMEOUT, backups, begin_backup, ended};
+use super::{TIMEOUT, backups, begin_backup};
 
 const MAX_PAUSE_MS: u64 = 4_000;
 
@@ -88,7 +89,7 @@ impl FrozenBackup {
             }
             send(node, "CONT", agent)?;
         }
-        ended(node, operation).map(|_| None)
+        await_end(node, operation).map(|_| None)
     }
 
     /// Reads the length of the pause from the engine's events.
@@ -110,7 +111,7 @@ impl FrozenBackup {
     }
 
     fn leaves_nothing(&self, node: &Node) -> Result<()> {
-        let operation = ended(node, self.operation)?;
+        let operation = await_end(node, self.operation)?;
         ensure!(operation["phase"] == "failed", "{operation:#}");
         ensure!(backups(node, GROUP)?.len() == self.listed, "a half backup is listed");
         let web = node.container("shop", "web")?;

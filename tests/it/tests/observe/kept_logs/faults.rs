@@ -3,7 +3,7 @@
 use std::os::unix::net::UnixListener;
 
 use anyhow::{Context, Result};
-use jaco_it::{Node, Run, Stack, with_node};
+use jaco_it::{Node, Run, with_node};
 use jaco_lab::{Program, SERVICE_USER, Server, until_true};
 use serde_json::{Value, json};
 
@@ -44,7 +44,7 @@ fn a_lost_log_is_named_and_stops_no_rollout() -> Result<()> {
 fn deploy(node: &Node, logging: Value) -> Result<()> {
     let mut compose = compose(0);
     compose["services"]["web"]["logging"] = logging;
-    node.ok(&["apply", &Stack::new("shop", compose)?.path()]).map(drop)
+    node.deploy("shop", compose).map(drop)
 }
 
 fn replace(node: &Node) -> Result<()> {

@@ -85,8 +85,6 @@ fn await_problem(c: &Cluster, ends: [usize; 2]) -> Result<()> {
 }
 
 fn problem(c: &Cluster, node: usize) -> Result<Option<String>> {
-    let overview = c.node(node).api().get("/v1/overview")?;
-    let mut problems = overview["problems"].as_array().into_iter().flatten();
-    let found = problems.find(|problem| problem["kind"] == "path_broken");
-    Ok(found.map(|problem| problem["summary"].to_string()))
+    let problems = c.node(node).problems("path_broken")?;
+    Ok(problems.first().map(|problem| problem["summary"].to_string()))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jaco_it::{Node, probe, with_cluster};
-use jaco_lab::{output, until, until_true};
+use jaco_lab::{until, until_true};
 use serde_json::json;
 
 const TIMEOUT: Duration = Duration::from_secs(130);
@@ -12,8 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(130);
 fn signal_web(node: &Node, signal: &str) -> Result<()> {
     for container in node.containers("shop")?.iter().filter(|container| container.service == "web")
     {
-        let mut kill = node.host().docker(["kill", "--signal", signal, container.id.as_str()]);
-        output(&mut kill)?;
+        node.host().run_docker(&["kill", "--signal", signal, &container.id])?;
     }
     Ok(())
 }

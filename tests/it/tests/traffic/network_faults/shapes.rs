@@ -9,7 +9,7 @@ use jaco_it::data::bank::{Bank, GROUP, Storage};
 use jaco_it::data::moves::pinned;
 use jaco_it::data::standbys;
 use jaco_it::install::site::shell;
-use jaco_it::{Cluster, Node, Runbook, Stack, now, probe, with_cluster};
+use jaco_it::{Cluster, Node, Runbook, now, probe, with_cluster};
 use jaco_lab::ledger::Database;
 use jaco_lab::{Host, ipv6_of, output, until_every};
 use serde_json::json;
@@ -113,8 +113,7 @@ fn deploy_pages(server: &Node) -> Result<()> {
     let route = json!({ "domain": "pages.test", "port": 8080, "tls": "off" });
     let compose =
         json!({ "services": { "web": probe(json!({ "x-jaco": { "routes": [route] } })) } });
-    let stack = Stack::new("pages", pinned(compose, "web", server))?;
-    server.apply(&stack).map(drop)
+    server.deploy("pages", pinned(compose, "web", server)).map(drop)
 }
 
 fn survives_the_first_host(c: &mut Cluster) -> Result<()> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::entry;
-use jaco_it::{Node, Run, list, probe, with_cluster};
+use jaco_it::{Node, Run, probe, with_cluster};
 use jaco_lab::until_true;
 use serde_json::json;
 
@@ -85,10 +85,7 @@ fn nft(node: &Node, command: &str) -> Result<()> {
 
 fn await_degraded(node: &Node, count: usize) -> Result<()> {
     until_true(&format!("{count} degraded nodes"), TIMEOUT, || {
-        let overview = node.api().get("/v1/overview")?;
-        let problems = list(&overview["problems"])?;
-        let degraded = problems.iter().filter(|problem| problem["kind"] == "entry_degraded");
-        Ok(degraded.count() == count)
+        Ok(node.problems("entry_degraded")?.len() == count)
     })
 }
 
