@@ -21,6 +21,7 @@ mod failing_route;
 mod flap_damping;
 mod follow;
 mod frequent_backups;
+mod group_key;
 mod image;
 mod image_follow;
 mod incident;
@@ -60,9 +61,9 @@ pub use certificate::{
 pub use cluster_backup::{ClusterBackup, FailedBackup};
 pub use crashes::{Crash, Crashes};
 pub use data::{
-    Backup, BackupTarget, Contents, CopyKey, Divergence, Failures, ForgottenBackup, GroupKey,
-    GroupOwner, GroupRecord, Marker, Part, PartKind, Role, Takeover, Unsaved, VolumeCopy,
-    numbered_copy, without_copy_number,
+    Backup, BackupTarget, Contents, CopyKey, Divergence, Failures, ForgottenBackup, GroupRecord,
+    Marker, Part, PartKind, Role, Takeover, Unsaved, VolumeCopy, numbered_copy,
+    without_copy_number,
 };
 pub use data_choice::DataChoice;
 pub use data_operation::{
@@ -82,6 +83,7 @@ pub use follow::{
     Refusal,
 };
 pub use frequent_backups::{Coverage, FrequentBackups, LastingFault, Stretch};
+pub use group_key::{GroupKey, GroupOwner};
 pub use image::{Credential, CredentialKey, StoredImage};
 pub use image_follow::{FollowedTag, ImageFollow, SkippedDigest};
 pub use incident::{Forecast, Incident, IncidentCause, IncidentPhase, Promise};

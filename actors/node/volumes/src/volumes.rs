@@ -15,7 +15,7 @@ use jaco_content::Cluster;
 use jaco_kit_core::Mono;
 use jaco_model::entity::GroupKey;
 use jaco_model::spec::IdShift;
-use jaco_model::{Fault, WallMs};
+use jaco_model::{Fault, ServiceName, WallMs};
 use jaco_peers::rpc::Handlers;
 use jaco_runtime::{DriverHandle, Engine};
 use jaco_state::{State, host_of};
@@ -179,14 +179,13 @@ pub(crate) async fn id_shift(
     state: &State,
     key: &GroupKey,
 ) -> Result<IdShift, Fault> {
-    let services = if key.is_project() {
-        state.project_members(&key.deployment)
-    } else {
+    let uses_host_ids = |name: &ServiceName| {
         let revision = state.current(&key.deployment);
-        Vec::from_iter(revision.and_then(|revision| revision.spec.services.get(&key.service)))
+        let service = revision.and_then(|revision| revision.spec.services.get(name));
+        service.is_some_and(|service| service.container.security.userns_host)
     };
-    if !services.is_empty() && services.iter().all(|service| service.container.security.userns_host)
-    {
+    let services = state.services_of_owner(&key.deployment, key.owner());
+    if !services.is_empty() && services.into_iter().all(uses_host_ids) {
         return Ok(IdShift::default());
     }
     engine.remapped_root().await.map_err(engine_fault)

@@ -118,7 +118,7 @@ pub(super) fn restore_command(
     };
     Ok(records::change(DataChange::Restore(NewRestore {
         group: group.key.clone(),
-        member: if group.key.is_project() { service.cloned() } else { None },
+        member: service.and_then(|service| group.key.member(service)).cloned(),
         backup: found.fitted_to(found.select(id, None)?, &subgroup),
         target: found.target,
         from: found.group,

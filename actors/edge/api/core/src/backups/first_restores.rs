@@ -134,11 +134,9 @@ fn only_member(
     listing: &Listing,
 ) -> Result<Option<ServiceName>, Fault> {
     let Listing { target, group: saved, .. } = listing;
-    if !group.key.is_project() || saved.is_project() {
-        return Ok(None);
-    }
-    if state.subgroup(group, &saved.service).services.len() == group.services.len() {
-        return Ok(Some(saved.service.clone()));
+    let Some(member) = group.key.member(&saved.service) else { return Ok(None) };
+    if state.subgroup(group, member).services.len() == group.services.len() {
+        return Ok(Some(member.clone()));
     }
     let message = format!(
         "the latest backup in target {target} is of {saved} alone, not of the whole project"

@@ -104,8 +104,7 @@ impl Listings {
 /// Returns the groups in which the services of the group `key` may have been backed up earlier.
 pub fn earlier_keys(key: &GroupKey, services: &[ServiceName]) -> Vec<GroupKey> {
     if key.is_project() {
-        let members = services.iter().filter(|service| **service != key.service);
-        members.map(|service| key.with_service(service)).collect()
+        key.with_other_services(services)
     } else if replica_of(key).is_some() && !services.is_empty() {
         vec![GroupKey::of_project(key.deployment.clone())]
     } else {

@@ -115,7 +115,7 @@ fn no_project_group(deployment: &DeploymentName) -> Fault {
 }
 
 pub(super) fn no_backup(group: &GroupKey) -> Fault {
-    let place = if group.is_project() { "top level of the file" } else { "service" };
+    let place = group.owner().place_in_file();
     invalid_field("backup", "required", format!("{group} has no backup configured"))
         .about_backup()
         .with(

@@ -10,7 +10,7 @@ use jaco_api_core::backups::{At, Listing, Listings};
 use jaco_endpoints::view::{RecoveryPointView, RecoveryPointsView};
 use jaco_endpoints::{GetRecoveryPoints, RecoveryPointsQuery};
 use jaco_model::database::Database;
-use jaco_model::entity::{Backup, GroupKey};
+use jaco_model::entity::{Backup, GroupOwner};
 use jaco_model::{Fault, ServiceName};
 use jaco_state::{DataGroup, State};
 use std::sync::Arc;
@@ -67,7 +67,7 @@ fn recovery_point(
     at: At,
 ) -> Result<RecoveryPointView, Fault> {
     // As in a restore, the rows of a whole project must not be later than its files.
-    let is_service = service.as_str() != GroupKey::PROJECT;
+    let is_service = GroupOwner::named(service) != GroupOwner::Project;
     let selected = listing.select_with_replay(None, Some(at), |_| is_service)?;
     let mut view = RecoveryPointView { at: at.time.0, ..RecoveryPointView::default() };
     match selected.check_time() {

@@ -121,10 +121,7 @@ fn effect_warnings(state: &State, started: &State, group: &DataGroup) -> Vec<War
 
 /// Returns the member that the request names, or else the one whose earlier backup it has chosen.
 fn member(group: &DataGroup, named: Option<&ServiceName>, found: &Listing) -> Option<ServiceName> {
-    if !group.key.is_project() {
-        return None;
-    }
-    named.or(found.group.owner().service()).cloned()
+    group.key.member(named.unwrap_or(&found.group.service)).cloned()
 }
 
 fn check_all_replicas(group: &DataGroup, request: &RestoreRequest) -> Result<(), Fault> {

@@ -53,8 +53,7 @@ impl Source {
         if key.is_project() {
             return source;
         }
-        let others = services.iter().filter(|service| **service != key.service);
-        source.other_keys.extend(others.map(|service| key.with_service(service)));
+        source.other_keys = key.with_other_services(services);
         let replica = replica_of(key);
         source.selection =
             Some(Selection { services: services.to_vec(), volumes: Vec::new(), replica });

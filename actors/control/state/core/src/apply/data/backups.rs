@@ -81,7 +81,7 @@ fn start(tx: &mut Tx<'_>, group: &DataGroup) -> Result<u64, Fault> {
 
 fn no_target(key: &GroupKey) -> Fault {
     let fault = Fault::new(ErrorCode::NotFound, format!("{key} has no backup target"));
-    let place = if key.is_project() { "top level of the file" } else { "service" };
+    let place = key.owner().place_in_file();
     let hint = format!("add `x-jaco: {{backup: {{to: TARGET}}}}` to the {place}, and apply");
     fault.about_backup().with_name(key).with("hint", hint)
 }

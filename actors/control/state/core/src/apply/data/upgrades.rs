@@ -162,7 +162,7 @@ pub(in crate::apply) fn start_way_back(
     let work = PromoteWork {
         // The data has had the jobs of the revision that returns with it.
         skips_jobs: true,
-        member: group.key.is_project().then(|| restored.service.clone()),
+        member: group.key.member(&restored.service).cloned(),
         revision: Some(revision),
         ..promotions::checked_work(&state, &stopped, &set)?
     };
