@@ -49,8 +49,9 @@ fn a_missing_or_wrong_binding_is_reported() {
         assert!(failure.detail.contains(part), "{key:?}: {}", failure.detail);
         assert!(!failure.detail.contains(OTHER_KEY), "{}", failure.detail);
         let row = jaco_reports::certificate(&world.state(), DOMAIN);
+        let class = row.class.map(|class| class.to_string());
         assert_eq!(
-            (row.state, row.class.as_deref(), world.n_orders()),
+            (row.state, class.as_deref(), world.n_orders()),
             ("backoff", Some("account"), 0)
         );
     }

@@ -34,7 +34,7 @@ pub use traffic::certificate_status::{
     CertificateAlarm, CertificateStatus, custom_certificate_alarm,
 };
 pub use traffic::certificates::{
-    CertificateRow, certificate, certificates, serving_or_pending_wildcard,
+    CertificateErrorClass, CertificateRow, certificate, certificates, serving_or_pending_wildcard,
 };
 pub use traffic::closed_ports::{awaited_route_port, awaits_route_rollout, route_port_warnings};
 pub use traffic::entry_problem::{

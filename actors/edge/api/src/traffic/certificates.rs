@@ -128,6 +128,7 @@ fn auto(
     let issued = known.and_then(|known| known.issued.as_ref());
     let leaf = known.and_then(|known| cache.automatic(known).ok());
     let kind = issued.map(|issued| issued.environment).or(row.order);
+    let class = row.class.as_ref().map(ToString::to_string);
     CertificateView {
         domain: row.domain.clone(),
         environment: kind.map_or(CaEnvironment::Unknown, CaEnvironment::from),
@@ -143,8 +144,8 @@ fn auto(
         step: Some(row.state.into()),
         failures: row.attempts,
         alarm: row.alarm(now).map(|alarm| alarm.to_string()),
-        code: row.class.clone(),
-        reason: row.class.clone(),
+        code: class.clone(),
+        reason: class,
         message: row.last_error.clone(),
         last_error: row.last_error.clone(),
         next_attempt_at: row.next_attempt_at(now).map(rfc3339),
@@ -202,10 +203,9 @@ mod tests {
     use super::*;
     use crate::traffic::custom_certificate::custom_leaf;
     use jaco_fixtures as fixtures;
-    use jaco_model::command::{ApplyDeployment, Command, Envelope};
     use jaco_model::entity::{CaKind, Certificate, ClusterMeta, IssuedCertificate};
     use jaco_model::spec::{Challenge, RouteSpec, SecretText};
-    use jaco_model::{ClusterId, Identity, RequestId};
+    use jaco_model::{ClusterId, level};
 
     const DAY: u64 = 86_400_000;
 
@@ -258,7 +258,7 @@ mod tests {
             backed_up_at: None,
             last_run: None,
             created_at: WallMs(0),
-            feature_level: 1,
+            feature_level: level::FLOOR,
             hash_key: "5a".repeat(32),
             cluster_time: WallMs(0),
             history_limit: 10,
@@ -266,30 +266,7 @@ mod tests {
             ipam: None,
             settings: BTreeMap::new(),
         };
-        let command = Command::Apply(Box::new(ApplyDeployment {
-            spec,
-            documents: Default::default(),
-            images: BTreeMap::new(),
-            discard_writes: false,
-            restores: Vec::new(),
-            followed: None,
-            upgrade: None,
-            expected_revision: None,
-            origin: Default::default(),
-            privileged: BTreeMap::new(),
-        }));
-        let (request_id, identity) = (RequestId(1), Identity::from("anna"));
-        let at = WallMs(1);
-        let envelope = Envelope {
-            request_id,
-            at,
-            identity,
-            os_user: None,
-            token: None,
-            receipt: None,
-            trace: None,
-            command,
-        };
+        let envelope = fixtures::envelope(1, 1, "anna", fixtures::apply(spec));
         let mut state = State::default();
         state.cluster = Some(Arc::new(cluster));
         jaco_state::apply(&mut state, 1, &envelope).result.unwrap();

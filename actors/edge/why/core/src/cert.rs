@@ -6,10 +6,11 @@
 use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
 use crate::ingress::{dns_link, listener_links};
-use jaco_model::entity::CaClockSkew;
+use jaco_model::entity::{CaClockSkew, FailureClass};
 use jaco_model::spec::TlsMode;
 use jaco_model::{DeploymentName, ErrorCode, WallMs};
 use jaco_queries::domain_held_until;
+use jaco_reports::CertificateErrorClass::{self, Account, Order};
 use jaco_reports::{
     CertificateAlarm, CertificateRow, certificate, custom_certificate_alarm,
     serving_or_pending_wildcard,
@@ -185,12 +186,11 @@ fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
 /// and no count, so that the alert stays the same from one attempt to the next.
 pub(crate) fn missing_link(cx: Context<'_>, domain: &str) -> Link {
     let row = certificate(cx.state, domain);
-    let Some(error) = &row.last_error else {
+    let (Some(class), Some(error)) = (&row.class, &row.last_error) else {
         let fix = "check that `acme_enabled` is true and that no rate limit holds the order; or \
                    give the route a certificate of your own, or `tls: off`";
         return broken("pending", "no order for it has ended", fix);
     };
-    let class = row.class.as_deref().unwrap_or("refused");
     let fix = format!("{}{}", fix_for(class, domain), next_attempt(&row, class, cx.observed.now));
     broken(code_of(class), format!("the last attempt failed: {error}"), fix)
 }
@@ -250,11 +250,11 @@ fn order_link(chain: &mut Chain, row: &CertificateRow) {
 }
 
 /// Returns the clause about the next order, from its semicolon, or nothing if that is due.
-fn next_attempt(row: &CertificateRow, class: &str, now: WallMs) -> String {
+fn next_attempt(row: &CertificateRow, class: &CertificateErrorClass, now: WallMs) -> String {
     let next = row.next_attempt_at(now).filter(|at| *at > now);
     let next = next.map(|at| match class {
-        "preflight" => format!("; DNS is checked every minute, next at {at}"),
-        "validation" => {
+        Order(FailureClass::Preflight) => format!("; DNS is checked every minute, next at {at}"),
+        Order(FailureClass::Validation) => {
             format!("; next attempt at {at}, or within a minute after DNS points to the cluster")
         }
         _ => format!("; next attempt at {at}"),
@@ -264,8 +264,7 @@ fn next_attempt(row: &CertificateRow, class: &str, now: WallMs) -> String {
 
 /// Adds the error of the last order.
 fn last_error_link(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
-    if let Some(error) = &row.last_error {
-        let class = row.class.as_deref().unwrap_or("refused");
+    if let (Some(class), Some(error)) = (&row.class, &row.last_error) {
         let times = match row.attempts {
             1 => "once".to_owned(),
             n => format!("{n} times in a row"),
@@ -294,7 +293,7 @@ fn rate_limit_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
     let now = cx.observed.now;
     if let Some(until) = domain_held_until(state, domain).filter(|until| *until > now) {
         let detail = format!("its registered domain is rate limited until {until}");
-        let fix = fix_for("rate_limited", domain);
+        let fix = fix_for(&Order(FailureClass::RateLimited), domain);
         chain.add("hold", "state", broken("rate_limited", detail, fix));
     }
     for key in accounts(cx, domain) {
@@ -329,38 +328,46 @@ fn budget(left: &AcmeBudget, ca: &str) -> Link {
     broken("budget", detail, fix)
 }
 
-fn code_of(class: &str) -> &'static str {
+fn code_of(class: &CertificateErrorClass) -> &'static str {
     match class {
-        "rate_limited" => "rate_limited",
-        "preflight" => "preflight_failed",
+        Order(FailureClass::RateLimited) => "rate_limited",
+        Order(FailureClass::Preflight) => "preflight_failed",
         _ => "cert_failed",
     }
 }
 
-/// Returns the suggested fix for a class of order failures.
-fn fix_for(class: &str, domain: &str) -> String {
+/// Returns the suggested fix for a class of errors.
+fn fix_for(class: &CertificateErrorClass, domain: &str) -> String {
     match class {
-        "validation" => format!(
+        Order(FailureClass::Validation) => format!(
             "let the CA reach port 80 of every address that {domain} resolves to; run \
              `curl -i http://{domain}/.well-known/acme-challenge/x` from outside and expect a 404 \
              with `Server: jaco`"
         ),
-        "preflight" => format!(
+        Order(FailureClass::Preflight) => format!(
             "give {domain} an A record that points to the nodes; if it has a CAA record, that must \
              allow the CA"
         ),
-        "dns" => "check that the provider in `acme_dns` accepts the record and that the zone's \
-                  name servers return it"
-            .to_owned(),
-        "operator" => "the CA permanently rejected the name or the account; correct the reported \
-                       problem and apply again"
-            .to_owned(),
-        "account" => {
+        Order(FailureClass::Dns) => {
+            "check that the provider in `acme_dns` accepts the record and that the zone's \
+             name servers return it"
+                .to_owned()
+        }
+        Order(FailureClass::Operator) => {
+            "the CA permanently rejected the name or the account; correct the reported \
+             problem and apply again"
+                .to_owned()
+        }
+        Account => {
             "read the CA's error and check `acme_email`, `acme_ca` and `acme_eab`".to_owned()
         }
-        "rate_limited" => "wait: the order is retried when the CA's rate limit ends".to_owned(),
-        "refused" => "read the CA's error and check `acme_email` and `acme_ca`".to_owned(),
-        _ => {
+        Order(FailureClass::RateLimited) => {
+            "wait: the order is retried when the CA's rate limit ends".to_owned()
+        }
+        Order(FailureClass::Refused) => {
+            "read the CA's error and check `acme_email` and `acme_ca`".to_owned()
+        }
+        Order(_) => {
             "the order is retried automatically; check that the leader can reach the CA".to_owned()
         }
     }

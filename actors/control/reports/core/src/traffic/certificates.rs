@@ -4,6 +4,7 @@ use jaco_model::entity::{CaKind, Certificate, CertificateFailure, FailureClass};
 use jaco_model::{DeploymentName, WallMs};
 use jaco_queries::{next_preflight_at, serving_wildcard};
 use jaco_state::{DesiredCertificate, State, Wildcard, Wildcards, acme_domains};
+use std::fmt;
 
 /// Summary of an automatic certificate, without key material.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,7 +23,7 @@ pub struct CertificateRow {
     /// Number of consecutive failures.
     pub attempts: u32,
     /// Error class of the last failure.
-    pub class: Option<String>,
+    pub class: Option<CertificateErrorClass>,
     pub last_error: Option<String>,
     /// Stored time of the next attempt; see [`CertificateRow::next_attempt_at`].
     pub next_attempt: Option<WallMs>,
@@ -33,8 +34,28 @@ impl CertificateRow {
     /// minute.
     pub fn next_attempt_at(&self, now: WallMs) -> Option<WallMs> {
         let written = self.next_attempt?;
-        let is_checked = self.state == "preflight_failed";
+        let is_checked = self.order.is_none()
+            && self.class == Some(CertificateErrorClass::Order(FailureClass::Preflight));
         Some(if is_checked { next_preflight_at(written, now) } else { written })
+    }
+}
+
+/// The class of the error that keeps a domain from its next certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CertificateErrorClass {
+    /// The last order has failed.
+    Order(FailureClass),
+    /// No order can start, because the registration of an account has failed.
+    Account,
+}
+
+/// Formats as the `code` of a certificate in the API.
+impl fmt::Display for CertificateErrorClass {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.pad(match self {
+            CertificateErrorClass::Order(class) => class.as_str(),
+            CertificateErrorClass::Account => "account",
+        })
     }
 }
 
@@ -88,8 +109,8 @@ fn row(state: &State, domain: &str, desired: Option<&DesiredCertificate>) -> Cer
             .or_else(|| account.map(|account| account.attempts))
             .unwrap_or_default(),
         class: failure
-            .map(|failure| failure.class.to_string())
-            .or_else(|| account.map(|_| "account".to_owned())),
+            .map(|failure| CertificateErrorClass::Order(failure.class.clone()))
+            .or_else(|| account.map(|_| CertificateErrorClass::Account)),
         last_error: failure
             .map(|failure| failure.detail.clone())
             .or_else(|| account.map(|account| account.detail.clone())),
