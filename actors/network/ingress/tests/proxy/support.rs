@@ -11,13 +11,10 @@ use jaco_ingress_core::{
     Endpoint, ListenKey, ListenKind, Route, ServedCertificate, Service, Table, VirtualHost,
 };
 use jaco_kit::Clock;
-use jaco_model::spec::{
-    Challenge, RouteOptions, RouteSpec, RouteTarget, TlsMode, UpstreamProtocol,
-};
+use jaco_model::spec::{RouteSpec, RouteTarget, TlsMode, UpstreamProtocol};
 use jaco_model::{
     DeploymentName, Generation, InstanceId, Millis, NodeId, ReplicaId, ServiceName, WallMs,
 };
-use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,20 +114,9 @@ pub(crate) fn table(
         drain_timeout: Millis::secs(30),
     };
     table.services.insert((deployment.clone(), service.clone()), Arc::new(replicas));
-    let mut spec = RouteSpec {
-        domain: "a.test".to_owned(),
-        path: String::new(),
-        target: Some(RouteTarget {
-            service,
-            port,
-            protocol: UpstreamProtocol::Http,
-            verify: false,
-        }),
-        tls: TlsMode::Auto,
-        challenge: Challenge::Http,
-        shared_with: BTreeSet::new(),
-        options: RouteOptions::default(),
-    };
+    let protocol = UpstreamProtocol::Http;
+    let target = Some(RouteTarget { service, port, protocol, verify: false });
+    let mut spec = RouteSpec { target, ..jaco_fixtures::route("a.test", "", TlsMode::Auto) };
     adjust(&mut spec);
     let options = Arc::new(spec.options.clone());
     let site = VirtualHost {

@@ -275,12 +275,5 @@ fn revision(name: &str, word: &str) -> ApplyDeployment {
 }
 
 fn rollback(name: &str, cause: Option<Fault>) -> Command {
-    Command::Rollback(Rollback {
-        deployment: name.into(),
-        to: None,
-        cause,
-        discard_writes: false,
-        restore_data: None,
-        expected_revision: None,
-    })
+    Command::Rollback(Rollback { cause, ..fixtures::rollback_request(name) })
 }

@@ -18,9 +18,7 @@ use crate::world::World;
 use jaco_fixtures::{self as fixtures, data};
 use jaco_image_follow_core::Input;
 use jaco_model::access::{Rights, TokenScope};
-use jaco_model::command::{
-    Command, DataReport, FollowChange, NewToken, ResourceChange, Restore, Rollback,
-};
+use jaco_model::command::{Command, DataReport, FollowChange, NewToken, ResourceChange, Restore};
 use jaco_model::entity::{
     Credential, CredentialKey, FollowSettings, FollowSource, Recovery, RecoveryKind,
 };
@@ -181,14 +179,7 @@ fn command(words: &[&str]) -> Command {
         ["scale", _, service] => {
             Command::Scale { deployment, services: [(service.into(), 2)].into() }
         }
-        ["rollback", _] => Command::Rollback(Rollback {
-            deployment,
-            to: None,
-            cause: None,
-            discard_writes: false,
-            restore_data: None,
-            expected_revision: None,
-        }),
+        ["rollback", name] => Command::Rollback(fixtures::rollback_request(name)),
         ["token", _] => Command::IssueToken(Box::new(NewToken {
             name: "ci".into(),
             secret_hash: "ab".repeat(32),

@@ -151,14 +151,8 @@ impl Cluster {
     }
 
     fn roll_back(&mut self) {
-        self.apply(Command::Rollback(Rollback {
-            deployment: "shop".into(),
-            to: None,
-            cause: Some(Fault::new(ErrorCode::StartTimeout, "not ready")),
-            discard_writes: false,
-            restore_data: None,
-            expected_revision: None,
-        }));
+        let cause = Some(Fault::new(ErrorCode::StartTimeout, "not ready"));
+        self.apply(Command::Rollback(Rollback { cause, ..fixtures::rollback_request("shop") }));
     }
 
     /// Reports that it `serves`, `exits`, or is killed for lack of `memory`.

@@ -166,12 +166,8 @@ impl Script {
             }
             "rollback" => self.send(|_| {
                 Command::Rollback(Rollback {
-                    deployment,
                     to: rest.parse().ok().map(Revision),
-                    cause: None,
-                    discard_writes: false,
-                    restore_data: None,
-                    expected_revision: None,
+                    ..jaco_fixtures::rollback_request(deployment.as_str())
                 })
             }),
             "cancel" => {

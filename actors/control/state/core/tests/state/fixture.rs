@@ -47,12 +47,9 @@ pub(crate) fn apply_command(deployment: &str, services: Vec<ServiceSpec>) -> Com
 /// Builds a rollback of `shop`. One with a cause is automatic.
 pub(crate) fn rollback(to: Option<u64>, cause: Option<Fault>) -> Command {
     Command::Rollback(Rollback {
-        deployment: "shop".into(),
         to: to.map(Revision),
         cause,
-        discard_writes: false,
-        restore_data: None,
-        expected_revision: None,
+        ..fixtures::rollback_request("shop")
     })
 }
 

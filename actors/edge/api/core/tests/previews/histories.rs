@@ -197,12 +197,8 @@ impl History {
                 Command::Scale { deployment: shop(), services }
             }
             _ => Command::Rollback(Rollback {
-                deployment: shop(),
-                to: None,
                 cause: Some(Fault::new(ErrorCode::Unhealthy, "the rollout has failed")),
-                discard_writes: false,
-                restore_data: None,
-                expected_revision: None,
+                ..fixtures::rollback_request("shop")
             }),
         };
         let _ = self.world.send(command);

@@ -4,8 +4,6 @@
 
 use super::tests::World;
 use jaco_model::command::{ApplyDeployment, Command};
-use jaco_model::entity::Origin;
-use std::collections::BTreeMap;
 
 /// Keys of a service, and the field that the error names.
 const SERVICE_KEYS: [(&str, &str); 45] = [
@@ -112,16 +110,9 @@ async fn every_class_needs_the_right_for_apply_plan_and_rollback() {
         assert_eq!(run(world, &["rollback"]).await, refusal("change"));
         // The state machine does not rely on the API's check.
         let command = Command::Apply(Box::new(ApplyDeployment {
-            spec: record.spec.as_ref().clone(),
             documents: record.documents.as_ref().clone(),
             images: record.images.clone(),
-            expected_revision: None,
-            origin: Origin::default(),
-            privileged: BTreeMap::new(),
-            discard_writes: false,
-            restores: Vec::new(),
-            followed: None,
-            upgrade: None,
+            ..jaco_fixtures::apply_request(record.spec.as_ref().clone())
         }));
         assert_eq!(world.send(command).await, [refusal("change")]);
         assert_eq!(run(world, &["socket", "rollback"]).await, "", "{keys}");

@@ -147,12 +147,9 @@ impl World {
 
     fn rollback(&self, to: Option<Revision>, cause: Option<Fault>) -> Command {
         Command::Rollback(Rollback {
-            deployment: self.documents.name.as_str().into(),
             to,
             cause,
-            discard_writes: false,
-            restore_data: None,
-            expected_revision: None,
+            ..fixtures::rollback_request(self.documents.name.as_str())
         })
     }
 

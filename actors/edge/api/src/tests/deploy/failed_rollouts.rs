@@ -52,12 +52,9 @@ fn fail_and_roll_back(server: &Server, service: &str) {
     let rollout = Rollout { state: RolloutState::Aborted, ..paused_rollout(service) };
     server.daemon.commit(jaco_fixtures::schedule(vec![Step::SetRollout { rollout }])).unwrap();
     let rollback = Rollback {
-        deployment: "shop".into(),
         to: Some(Revision(1)),
         cause: Some(crash_of(service)),
-        discard_writes: false,
-        restore_data: None,
-        expected_revision: None,
+        ..jaco_fixtures::rollback_request("shop")
     };
     server.daemon.commit(Command::Rollback(rollback)).unwrap();
 }

@@ -42,12 +42,8 @@ async fn the_preview_of_a_rollback_passes_over_a_failed_revision_as_the_rollback
     server.apply("nginx:2").await;
     server.apply("nginx:broken").await;
     let automatic = command::Rollback {
-        deployment: "shop".into(),
-        to: None,
         cause: Some(Fault::new(ErrorCode::Unhealthy, "it has failed")),
-        discard_writes: false,
-        restore_data: None,
-        expected_revision: None,
+        ..jaco_fixtures::rollback_request("shop")
     };
     server.daemon.commit(Command::Rollback(automatic)).unwrap();
 

@@ -155,12 +155,8 @@ impl World {
         let cause = Fault::new(ErrorCode::Unhealthy, "its healthcheck fails: password=secret");
         self.change_revision(name, |record| record.failure = Some(cause.clone()));
         self.send(Command::Rollback(Rollback {
-            deployment: name.into(),
-            to: None,
             cause: Some(cause),
-            discard_writes: false,
-            restore_data: None,
-            expected_revision: None,
+            ..fixtures::rollback_request(name)
         }));
     }
 

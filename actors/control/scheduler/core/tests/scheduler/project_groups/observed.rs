@@ -4,8 +4,8 @@
 
 use super::{Site, project};
 use crate::world::{World, moves, shop};
-use jaco_fixtures::apply_request;
-use jaco_model::command::{Command, Rollback};
+use jaco_fixtures::{apply_request, rollback_request};
+use jaco_model::command::Command;
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::{BindContent, DeploymentSpec};
 use jaco_model::{InstanceId, level};
@@ -30,14 +30,7 @@ impl Site {
     }
 
     fn roll_back(&mut self) {
-        let rollback = Rollback {
-            deployment: shop(),
-            to: None,
-            discard_writes: false,
-            restore_data: None,
-            expected_revision: None,
-            cause: None,
-        };
+        let rollback = rollback_request("shop");
         self.world.send(Command::Rollback(rollback)).unwrap();
     }
 

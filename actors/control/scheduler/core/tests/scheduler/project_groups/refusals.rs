@@ -3,6 +3,7 @@
 use super::{SITE, Site, plain, project};
 use crate::world::{World, data, fault, moves, shop};
 use jaco_fixtures::data::backup_spec;
+use jaco_fixtures::rollback_request;
 use jaco_model::Revision;
 use jaco_model::command::{Command, Rollback};
 use jaco_model::spec::DeploymentSpec;
@@ -37,14 +38,7 @@ fn no_rollback_joins_data_that_has_been_parted() {
     assert_eq!(site.run(moves::run, &format!("web to {other}")), "");
     site.wait(0);
     let rollback = |cause| {
-        Command::Rollback(Rollback {
-            deployment: shop(),
-            to: Some(Revision(1)),
-            cause,
-            discard_writes: false,
-            restore_data: None,
-            expected_revision: None,
-        })
+        Command::Rollback(Rollback { to: Some(Revision(1)), cause, ..rollback_request("shop") })
     };
     assert_eq!(site.world.send(rollback(None)).unwrap_err().detail("field"), Some("x-jaco"));
     site.world.send(rollback(Some(fault("start_timeout", None)))).unwrap();

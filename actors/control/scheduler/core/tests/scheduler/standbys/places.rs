@@ -4,7 +4,7 @@ use super::{Cluster, MANUAL};
 use crate::broken_paths::cut;
 use crate::world::{fault, shop};
 use jaco_fixtures::data as fixtures;
-use jaco_model::command::{Command, DataReport, Rollback, StandbyReport};
+use jaco_model::command::{Command, DataReport, StandbyReport};
 use jaco_model::entity::PathTraffic;
 use jaco_reports::standby_hindrance;
 use std::time::Duration;
@@ -93,14 +93,7 @@ fn a_rollback_to_a_standby_that_cannot_be_says_why_and_blocks_no_scale() {
     cluster.wait(60);
     cluster.world.send(scale("db", 2)).unwrap();
     cluster.wait(60);
-    let rollback = Rollback {
-        deployment: shop(),
-        to: None,
-        restore_data: None,
-        expected_revision: None,
-        cause: None,
-        discard_writes: false,
-    };
+    let rollback = jaco_fixtures::rollback_request("shop");
     cluster.world.send(Command::Rollback(rollback)).unwrap();
     cluster.wait(60);
     assert!(cluster.standby("list").contains("its replicas have data of their own"));

@@ -33,14 +33,7 @@ fn image_of_db(state: &State) -> &str {
 }
 
 fn rollback(to: u64) -> Rollback {
-    Rollback {
-        deployment: shop(),
-        to: Some(Revision(to)),
-        cause: None,
-        discard_writes: false,
-        expected_revision: None,
-        restore_data: None,
-    }
+    Rollback { to: Some(Revision(to)), ..jaco_fixtures::rollback_request("shop") }
 }
 
 impl Cluster {

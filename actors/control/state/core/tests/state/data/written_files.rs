@@ -2,7 +2,7 @@
 
 use crate::fixture::{self, Harness};
 use jaco_fixtures::{project_file, written_file};
-use jaco_model::command::{ApplyDeployment, Command, Rollback};
+use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::spec::{BoundPath, FileMount};
 use jaco_model::{ErrorCode, Fault};
 
@@ -17,16 +17,7 @@ fn apply(harness: &mut Harness, request: ApplyDeployment) -> Result<(), ErrorCod
 }
 
 fn roll_back(harness: &mut Harness, cause: Option<Fault>) -> Result<(), ErrorCode> {
-    let deployment = "shop".into();
-    let rollback = Rollback {
-        deployment,
-        to: None,
-        cause,
-        restore_data: None,
-        expected_revision: None,
-        discard_writes: false,
-    };
-    harness.run(Command::Rollback(rollback)).map(drop).map_err(|fault| fault.code)
+    harness.run(fixture::rollback(None, cause)).map(drop).map_err(|fault| fault.code)
 }
 
 /// Revision 2 runs, and has written to version `v2` of its file.
