@@ -72,10 +72,10 @@ pub struct LineageReport {
     pub has_leader: bool,
     /// Oldest first, without their lists of members.
     pub recoveries: Vec<Recovery>,
-    /// A random number by which the daemon recognises its own report. Versions up to 0.6 send none.
+    /// A random number by which the daemon recognises its own report. The driver sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub daemon: Option<u64>,
-    /// Identifies the cluster to a node that has its earlier CA. Versions up to 0.6 send none.
+    /// Identifies the cluster to a node that has its earlier CA. `None` while the state is empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<ClusterId>,
 }

@@ -7,7 +7,7 @@ use jaco_model::command::{Command, RestartTarget, Step};
 use jaco_model::entity::{
     ClusterMeta, Desired, Instance, InstanceState, Node, NodeStatus, RolloutState,
 };
-use jaco_model::{ReplicaId, ServiceName};
+use jaco_model::{ReplicaId, ServiceName, level};
 use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
 use jaco_state::State;
 use proptest::prelude::*;
@@ -257,9 +257,9 @@ fn the_feature_level_rises_a_day_after_the_last_node_is_upgraded() {
     const HOUR: Duration = Duration::from_hours(1);
     let mut world = World::new(2);
     let cluster = world.state.cluster.as_deref().unwrap().clone();
-    world.state.cluster = Some(Arc::new(ClusterMeta { feature_level: 1, ..cluster }));
+    world.state.cluster = Some(Arc::new(ClusterMeta { feature_level: level::FLOOR, ..cluster }));
     for name in ["a", "b"] {
-        world.change_node(name, |node| node.facts.version.clear());
+        world.change_node(name, |node| node.facts.version = level::first_version(level::FLOOR));
     }
     let mut upgraded_at = world.clock().mono;
     for (name, hours) in [("a", 30), ("b", 23)] {
@@ -276,8 +276,8 @@ fn the_feature_level_rises_a_day_after_the_last_node_is_upgraded() {
     assert_eq!(world.scheduler.deadline(), Some(upgraded_at.plus(HOUR * 24)));
     world.advance(HOUR);
     let effects = world.scheduler.wake(world.clock());
-    assert_eq!(world.run(effects), [Command::raise_level(jaco_model::level::NEWEST)]);
-    assert_eq!(world.state.feature_level(), jaco_model::level::NEWEST);
+    assert_eq!(world.run(effects), [Command::raise_level(level::NEWEST)]);
+    assert_eq!(world.state.feature_level(), level::NEWEST);
     assert_eq!(world.pass(), Vec::new());
 }
 
