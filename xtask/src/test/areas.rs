@@ -13,7 +13,7 @@ pub(super) struct Area {
     pub(super) labs: &'static [&'static str],
 }
 
-pub(super) static AREAS: [Area; 20] = [
+pub(super) static AREAS: [Area; 27] = [
     Area {
         name: "the Raft log",
         paths: &["actors/control/raft/", "proto/wire/", "proto/codec/"],
@@ -45,6 +45,22 @@ pub(super) static AREAS: [Area; 20] = [
             "members_come_and_go_under_load",
             "rekeys_meet_lost_leaders_rescues_and_an_older_backup",
             "the_learner_of_a_cluster_of_release_0_9",
+        ],
+    },
+    Area {
+        name: "rekeys",
+        paths: &["rekey", "actors/lib/pki/"],
+        labs: &[
+            "a_rekey_makes_a_stolen_host_worthless",
+            "rekeys_meet_lost_leaders_rescues_and_an_older_backup",
+        ],
+    },
+    Area {
+        name: "the cluster's backup",
+        paths: &["actors/node/cluster-backup/"],
+        labs: &[
+            "a_drill_leaves_production_unchanged",
+            "alerts_and_backups_of_the_cluster_need_no_file_on_a_node",
         ],
     },
     Area {
@@ -93,6 +109,7 @@ pub(super) static AREAS: [Area; 20] = [
         labs: &[
             "isolation_holds_through_reboots_and_node_replacement",
             "names_are_right_through_deaths_and_partitions",
+            "networks_are_isolated_from_each_other",
             "a_site_over_a_vpn_as_the_manual_has_it",
         ],
     },
@@ -104,6 +121,11 @@ pub(super) static AREAS: [Area; 20] = [
             "release_0_9_is_upgraded_and_taken_back_without_a_cut_connection",
             "the_address_survives_the_loss_of_either_of_two_nodes",
         ],
+    },
+    Area {
+        name: "the labels of other proxies",
+        paths: &["/route_labels"],
+        labs: &["requests_get_the_responses_of_traefik_or_are_refused"],
     },
     Area {
         name: "certificates",
@@ -118,6 +140,8 @@ pub(super) static AREAS: [Area; 20] = [
         paths: &["backup", "restore", "src/agent/point", "src/agent/repository", "lib/targets/"],
         labs: &[
             "a_service_and_its_backups_survive_bad_days",
+            "members_keep_their_commands_and_their_backups",
+            "the_after_hook_follows_a_backup_whose_host_is_lost",
             "each_time_has_exactly_its_commits_on_18",
             "short_points_of_sqlite_under_load_are_whole",
             "the_problem_of_a_full_target_ends_once_it_has_room",
@@ -156,6 +180,7 @@ pub(super) static AREAS: [Area; 20] = [
         paths: &["actors/node/volumes/src/upgrade", "src/agent/catalog"],
         labs: &[
             "an_upgrade_carries_owners_rights_settings_and_libraries",
+            "a_new_major_version_is_one_flag_and_has_a_way_back",
             "gitea_goes_from_13_to_18_and_back",
         ],
     },
@@ -178,11 +203,41 @@ pub(super) static AREAS: [Area; 20] = [
         ],
     },
     Area {
+        name: "the heartbeat and secret settings",
+        paths: &["actors/control/notify/", "secret_settings"],
+        labs: &[
+            "the_heartbeat_follows_the_leader",
+            "alerts_and_backups_of_the_cluster_need_no_file_on_a_node",
+        ],
+    },
+    Area {
+        name: "charts and traces",
+        paths: &["/usage", "actors/edge/inspect/core/", "actors/lib/traces/"],
+        labs: &["a_peak_outlasts_a_full_disk_a_restart_and_a_deploy", "a_change_is_one_trace"],
+    },
+    Area {
+        name: "logs",
+        paths: &["/kept_logs", "/json_log"],
+        labs: &[
+            "a_follower_gets_each_line_once",
+            "kept_logs::full_disk::logs_go_on_after_a_full_disk",
+        ],
+    },
+    Area {
+        name: "the view of a disk",
+        paths: &["/src/disk"],
+        labs: &[
+            "the_culprits_of_a_full_disk_are_named_and_freed",
+            "the_disk_view_has_the_containerd_store",
+        ],
+    },
+    Area {
         name: "installations and upgrades",
         paths: &["src/host/", "src/release/", "src/cli/provision/", "dist/"],
         labs: &[
             "only_a_verified_and_working_release_stays_and_release_0_1_is_replaced_by_hand",
             "three_commands_make_a_cluster_of_bare_hosts",
+            "a_host_that_cannot_leave_is_cleaned_by_force_alone",
             "three_nodes_of_release_0_9_are_upgraded_under_load_or_not_at_all",
         ],
     },
