@@ -100,7 +100,7 @@ upgrade() {
     v0.[1-8].*)
         echo "jaco: the daemon was not restarted, because $old cannot run beside this version."
         echo "jaco: upgrade the package on every node, then run 'systemctl restart jaco' on all together."
-        echo 'jaco: there is no way back after that.'
+        echo 'jaco: there is no way back to the old version after that.'
         return
         ;;
     esac

@@ -3,7 +3,7 @@
 use crate::output::prompt::{has_terminal, require_yes};
 use crate::{Globals, Outcome};
 use jaco_endpoints::view::{ClusterView, NodeCondition, NodeState, NodeView, Suffrage};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 
 /// Finds the responding node, whose name differs from `host` if the host was renamed after joining.
 /// It has no last contact time; if several nodes have none, `host` decides.
@@ -65,12 +65,14 @@ pub fn confirm_loss_of_majority(globals: &Globals, node: &str) -> Outcome {
 /// Describes an upgrade in progress. Returns `None` at the daemon's newest feature level.
 pub fn way_back(view: &ClusterView) -> Option<String> {
     let features = view.features.as_ref().filter(|features| features.level < features.newest)?;
+    // After an upgrade of all nodes at once, this is newer than the version that they ran before.
+    let oldest = level::first_version(features.level);
     Some(match (&features.rises_at, features.waits_for.as_slice()) {
         (Some(at), _) => format!(
-            "members can go back to the older version until {at}. New features wait until then, \
-             or for: jaco cluster feature raise"
+            "members can go back to {oldest} until {at}. New features wait until then, or for: \
+             jaco cluster feature raise"
         ),
-        (None, []) => "members can go back until jaco cluster feature raise".to_owned(),
+        (None, []) => format!("members can go back to {oldest} until jaco cluster feature raise"),
         (None, old) => format!("older version on {}", old.join(", ")),
     })
 }
@@ -117,10 +119,11 @@ mod tests {
     }
 
     #[test]
-    fn the_way_back_names_the_command_that_ends_it() {
+    fn the_way_back_names_its_version_and_the_command_that_ends_it() {
         let rises_at = Some("2027-01-02T00:00:00Z".to_owned());
-        let features = Some(FeatureView { level: 7, newest: 8, waits_for: Vec::new(), rises_at });
+        let features = Some(FeatureView { level: 9, newest: 10, waits_for: Vec::new(), rises_at });
         let advice = way_back(&ClusterView { features, ..ClusterView::default() }).unwrap();
+        assert!(advice.starts_with("members can go back to v0.9.0 until 2027"), "{advice}");
         assert!(advice.ends_with("jaco cluster feature raise"), "{advice}");
     }
 }

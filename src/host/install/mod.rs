@@ -20,7 +20,7 @@ mod undo;
 mod user_and_service;
 
 pub(crate) use gate::Gate;
-pub(crate) use preflight::{data as check_data, data_dir, has_systemd, refuse_package};
+pub(crate) use preflight::{data_dir, has_systemd, refuse_package};
 pub(crate) use process::version_of;
 #[cfg(test)]
 pub(crate) use remove::Removed;
@@ -195,6 +195,16 @@ pub(crate) fn install(
     done.warnings.extend(preflight::run(target)?);
     replace::replace(globals, &contents, start, &mut done)?;
     Ok(done)
+}
+
+/// Checks that this binary could take over the data of this host. It changes nothing.
+pub(crate) fn check_data(globals: &Globals, target: &Target) -> Result<(), Error> {
+    preflight::data(target)?;
+    if !target.is_live() {
+        return Ok(());
+    }
+    let gate = Gate::observe(globals, target).map_err(Error::Coded)?;
+    preflight::feature_level(gate.cluster_before())
 }
 
 /// The files of an installation.

@@ -30,7 +30,8 @@ pub(super) fn check_members(view: &ClusterView) -> Result<(), Fault> {
 pub(super) fn next_steps(version: &str) -> String {
     format!(
         "{version} cannot run beside this version. Install it on every node with `--no-start`, then \
-         run `systemctl restart jaco` on all together. There is no way back after that"
+         run `systemctl restart jaco` on all together, or the others take this one for lost. There \
+         is no way back to {version} after that"
     )
 }
 

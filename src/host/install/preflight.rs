@@ -2,6 +2,8 @@
 
 use super::{CONFIG_FILE, Error, STATE_DIR, Target};
 use jaco_cli::exports::release::{PACKAGE_MARKER, packaged_fault};
+use jaco_endpoints::view::ClusterView;
+use jaco_model::level;
 use std::path::{Path, PathBuf};
 
 /// Checks the host. Fails if JACO cannot run, and otherwise returns warnings.
@@ -50,11 +52,25 @@ pub(crate) fn refuse_package(target: &Target) -> Result<(), Error> {
 
 /// Checks that this binary can read the format of existing data. Corruption is ignored here,
 /// because the daemon reports it and offers recovery.
-pub(crate) fn data(target: &Target) -> Result<(), Error> {
+pub(super) fn data(target: &Target) -> Result<(), Error> {
     match jaco_raft::check_formats(&jaco_raft::HostDisk, &data_dir(target)) {
         Err(error @ jaco_raft::Error::NeedsNewer { .. }) => Err(Error::Data(error.to_string())),
         _ => Ok(()),
     }
+}
+
+/// Checks that this binary supports the feature level of the daemon that runs. [`data`] cannot see
+/// that level, because the daemon has its log locked.
+pub(super) fn feature_level(view: Option<&ClusterView>) -> Result<(), Error> {
+    let Some(features) = view.and_then(|view| view.features.as_ref()) else { return Ok(()) };
+    if features.level <= level::NEWEST {
+        return Ok(());
+    }
+    Err(Error::Data(format!(
+        "the cluster is at feature level {}, and this version supports at most {}",
+        features.level,
+        level::NEWEST
+    )))
 }
 
 pub(crate) fn data_dir(target: &Target) -> PathBuf {
@@ -82,4 +98,22 @@ pub(super) fn is_hidden_from_sudo(target: &Target) -> bool {
 
 fn exists(path: &str) -> bool {
     Path::new(path).try_exists().unwrap_or(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_endpoints::view::FeatureView;
+    use std::assert_matches;
+
+    #[test]
+    fn a_binary_does_not_replace_a_daemon_whose_level_it_lacks() {
+        let check = |level| {
+            let features = Some(FeatureView { level, ..FeatureView::default() });
+            feature_level(Some(&ClusterView { features, ..ClusterView::default() }))
+        };
+        assert_matches!(check(level::NEWEST), Ok(()));
+        assert_matches!(check(level::NEWEST + 1), Err(Error::Data(_)));
+        assert_matches!(feature_level(None), Ok(()));
+    }
 }

@@ -5,7 +5,7 @@ use super::gate::Gate;
 use super::health::Unmet;
 use super::undo::Undo;
 use super::user_and_service::{self, systemctl};
-use super::{Contents, Error, Installed, STATE_DIR, dist, old_release};
+use super::{Contents, Error, Installed, STATE_DIR, dist, old_release, preflight};
 use jaco_cli::exports::cluster_view::{confirm_loss_of_majority, majority_fault, way_back};
 use jaco_cli::exports::prompt::has_terminal;
 use jaco_cli::{Globals, eprint_line, notice};
@@ -29,6 +29,7 @@ pub(super) fn replace(
     let undo = Undo::of(target);
     let start = start && target.systemd;
     let gate = Gate::observe(globals, target).map_err(Error::Coded)?;
+    preflight::feature_level(gate.cluster_before())?;
     let running = gate.process.and_then(|process| process.replaced_binary(target));
     let installed = target.binary();
     if let Some(version) = old_release::find(running.as_deref().into_iter().chain([&*installed])) {

@@ -21,7 +21,7 @@ pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
         if target.is_live() {
             install::require_root().map_err(failure)?;
         }
-        install::check_data(&target).map_err(failure)?;
+        install::check_data(globals, &target).map_err(failure)?;
         let text = || format!("{} can read the data on this host.\n", jaco_release::VERSION);
         show(globals, &Installed::default(), text);
         return Ok(());
