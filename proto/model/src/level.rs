@@ -48,9 +48,8 @@ pub const UNCLEAN_BOOTS: u32 = 10;
 /// secret along with other changes.
 pub const STRICT_ROLLBACKS: u32 = 10;
 
-/// A rollback without a target passes over the revisions that have failed. Any rollback replaces a
-/// container that has timed out under another `start_limit` than the restored one.
-pub const WORKING_ROLLBACKS: u32 = 10;
+/// A rollback replaces a container that has timed out under another `start_limit` than the restored one.
+pub const RESTORED_START_LIMITS: u32 = 10;
 
 /// Enables [`crate::entity::Replica::crashes`].
 pub const CRASHES: u32 = 10;
@@ -153,8 +152,9 @@ pub fn too_old(what: &str, version: &str) -> Fault {
     let message =
         format!("{what} runs {found}, and this version works only with {oldest} or newer");
     let hint = format!(
-        "upgrade the cluster to {oldest} first, or all its nodes at once: run `jaco install \
-         --no-start` of this version on every node, then `systemctl restart jaco` on all together"
+        "run `jaco install --no-start` of this version on every node that lacks it, then \
+         `systemctl restart jaco` on those together; if no node has it yet, you can instead \
+         upgrade the cluster to {oldest} first, one node at a time"
     );
     Fault::new(ErrorCode::VersionSkew, message).with("hint", hint)
 }

@@ -1,4 +1,4 @@
-//! A rollback leaves behind what has failed: revisions, and containers with their `start_limit`.
+//! Rollbacks after failures: the target that is advised, and containers with their `start_limit`.
 
 use crate::feature_level::at_level;
 use crate::fixture::{self, Harness, START};
@@ -18,8 +18,8 @@ fn apply(harness: &mut Harness, limit_seconds: u64) {
 }
 
 /// Returns a deployment whose revision 1 has worked, and whose revisions 2 and 3 have failed.
-fn after_two_failures(feature_level: u32) -> Harness {
-    let mut harness = at_level(feature_level);
+fn after_two_failures() -> Harness {
+    let mut harness = at_level(level::NEWEST);
     apply(&mut harness, 300);
     for revision in [2, 3] {
         apply(&mut harness, revision);
@@ -36,29 +36,17 @@ fn after_two_failures(feature_level: u32) -> Harness {
 }
 
 #[test]
-fn a_rollback_without_a_target_passes_over_a_failed_revision() {
-    for (feature_level, restored) in [(level::WORKING_ROLLBACKS, 1), (level::FLOOR, 2)] {
-        let mut harness = after_two_failures(feature_level);
-        harness.run(fixture::rollback(None, None)).unwrap();
-        let current = harness.state.current(&"shop".into()).unwrap();
-        assert_eq!(current.restored_from, Some(Revision(restored)), "level {feature_level}");
-    }
-}
-
-#[test]
 fn the_advice_names_the_last_revision_that_worked() {
-    for feature_level in [level::WORKING_ROLLBACKS, level::FLOOR] {
-        assert_eq!(
-            after_two_failures(feature_level).state.ways_after_paused_rollout(&"shop".into()),
-            "correct the cause and apply again, or run `jaco rollback shop --to 1`"
-        );
-    }
+    assert_eq!(
+        after_two_failures().state.ways_after_paused_rollout(&"shop".into()),
+        "correct the cause and apply again, or run `jaco rollback shop --to 1`"
+    );
 }
 
 #[test]
 fn a_rollback_replaces_a_container_that_has_missed_the_limit_that_it_undoes() {
-    assert!(is_replaced_by_rollback(level::WORKING_ROLLBACKS, Some(timeout())));
-    assert!(!is_replaced_by_rollback(level::WORKING_ROLLBACKS, None));
+    assert!(is_replaced_by_rollback(level::RESTORED_START_LIMITS, Some(timeout())));
+    assert!(!is_replaced_by_rollback(level::RESTORED_START_LIMITS, None));
     assert!(!is_replaced_by_rollback(level::FLOOR, Some(timeout())));
 }
 

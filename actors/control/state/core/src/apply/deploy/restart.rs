@@ -97,7 +97,7 @@ pub(in crate::apply) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
 /// under another `start_limit`. A node takes the limit from the instance's own revision, so it would
 /// go on enforcing the one that was rolled back.
 pub(in crate::apply) fn replace_timed_out(tx: &mut Tx<'_>, restored: &DeploymentSpec) {
-    if tx.state.feature_level() < level::WORKING_ROLLBACKS {
+    if tx.state.feature_level() < level::RESTORED_START_LIMITS {
         return;
     }
     for service in restored.services.values() {

@@ -112,15 +112,15 @@ impl State {
 
     /// Returns the revision that a rollback without a target restores.
     pub(crate) fn revision_before(&self, name: &DeploymentName) -> Option<&RevisionRecord> {
-        let passes_over_failed = self.feature_level() >= level::WORKING_ROLLBACKS;
-        self.newest_other_revision(name, passes_over_failed)
+        self.newest_other_revision(name, |_| true)
     }
 
-    /// Returns the newest earlier revision that was not rolled back and would change the current one.
+    /// Returns the newest earlier revision that is wanted, was not rolled back and would change the
+    /// current one.
     fn newest_other_revision(
         &self,
         name: &DeploymentName,
-        passes_over_failed: bool,
+        is_wanted: impl Fn(&RevisionRecord) -> bool,
     ) -> Option<&RevisionRecord> {
         let current = self.current(name)?;
         let earlier = (name.clone(), Revision(0))..(name.clone(), current.number);
@@ -129,12 +129,9 @@ impl State {
             self.feature_level() >= level::STRICT_ROLLBACKS
                 && current.restored_from == Some(record.number)
         };
-        let is_ruled_out = |record: &RevisionRecord| {
-            record.status == RevisionStatus::RolledBack
-                || (passes_over_failed && record.failure.is_some())
-        };
         let is_other = |record: &&RevisionRecord| {
-            !is_ruled_out(record)
+            is_wanted(record)
+                && record.status != RevisionStatus::RolledBack
                 && !is_restored(record)
                 && (&self.with_rotated_secrets(record), &record.images, &record.documents)
                     != (&current.spec, &current.images, &current.documents)
@@ -144,11 +141,11 @@ impl State {
     }
 
     /// Returns the advice for a paused rollout. Its rollback names a revision that has not failed,
-    /// so the command means the same at any feature level and after a further apply.
+    /// because after two failures in a row, one without a target would restore the first of them.
     pub fn ways_after_paused_rollout(&self, name: &DeploymentName) -> String {
         let apply = "correct the cause and apply again";
-        let passes_over_failed = true;
-        let Some(target) = self.newest_other_revision(name, passes_over_failed) else {
+        let Some(target) = self.newest_other_revision(name, |record| record.failure.is_none())
+        else {
             return apply.to_owned();
         };
         let rollback = format!("jaco rollback {name} --to {}", target.number);
