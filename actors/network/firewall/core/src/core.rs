@@ -8,6 +8,7 @@
 //! | read-back matches | read again after 30 s, or when another process changes the table |
 //! | read-back differs | rewrite the whole table immediately |
 //! | operation failed | retry after 1 s, doubling up to 30 s |
+//! | another process wrote meanwhile | retry immediately, and then as after a failure |
 //!
 //! Covered by `tests/firewall/reconcile.rs` and `tests/firewall/random.rs`.
 
@@ -213,8 +214,8 @@ impl FirewallCore {
         self.schedule_drift_check(now, None);
         if !is_full && now.since(since) >= self.settings.rewrite_after {
             self.rewrite = true;
-        } else if error.kind != FirewallErrorKind::Conflict || !self.may_retry_immediately() {
-            self.fail(now, Reason::Rejected(error.message));
+        } else {
+            self.retry(now, error.kind, Reason::Rejected(error.message));
         }
     }
 
@@ -228,9 +229,7 @@ impl FirewallCore {
             Ok(found) => found,
             Err(error) => {
                 self.next_read = Some(reason);
-                if error.kind != FirewallErrorKind::Conflict || !self.may_retry_immediately() {
-                    self.fail(now, Reason::Unreadable(error.message));
-                }
+                self.retry(now, error.kind, Reason::Unreadable(error.message));
                 return Vec::new();
             }
         };
@@ -307,17 +306,35 @@ impl FirewallCore {
         self.conflicts = 0;
     }
 
-    /// Counts a conflict and returns true if it may be retried without back-off.
-    fn may_retry_immediately(&mut self) -> bool {
+    /// Schedules the next attempt after an operation has failed.
+    ///
+    /// Docker changes its own tables dozens of times in a row when it adds or removes a network,
+    /// and each change makes our operation conflict. Our table is intact meanwhile, so conflicts
+    /// make isolation unavailable only if they outlast the first back-off.
+    fn retry(&mut self, now: Mono, kind: FirewallErrorKind, reason: Reason) {
+        if kind != FirewallErrorKind::Conflict {
+            return self.fail(now, reason);
+        }
         self.conflicts += 1;
-        self.conflicts <= self.settings.immediate_retries
+        if self.conflicts <= self.settings.immediate_retries {
+            return;
+        }
+        if self.backoff.failures() == 0 {
+            self.back_off(now);
+        } else {
+            self.fail(now, reason);
+        }
     }
 
     fn fail(&mut self, now: Mono, reason: Reason) {
+        self.back_off(now);
+        self.isolation = Isolation::Unavailable { reason, exposed: false };
+    }
+
+    fn back_off(&mut self, now: Mono) {
         self.failing_since.get_or_insert(now);
         self.conflicts = 0;
         self.not_before = now.plus(self.backoff.next_delay());
-        self.isolation = Isolation::Unavailable { reason, exposed: false };
     }
 
     /// Recomputes the desired ruleset once the debounce period has ended. The first policy is not

@@ -236,14 +236,29 @@ fn conflicting_reads_are_retried_immediately_then_with_back_off() {
     assert!(world.core.isolation().is_available(), "{:?}", world.log);
     kinds(&mut world);
     world.torn = 40;
-    world.run(30_010);
+    // The periodic read, and then the first back-off of about a second.
+    world.run(31_300);
     assert_matches!(
         world.core.isolation(),
         Isolation::Unavailable { reason: Reason::Unreadable(_), .. }
     );
-    assert!(kinds(&mut world).len() < 10, "it spins");
+    assert_eq!(kinds(&mut world), vec!["read"; 12]);
     world.run(120_000);
     assert!(world.core.is_settled());
+}
+
+#[test]
+fn a_burst_of_changes_to_other_tables_leaves_isolation_available() {
+    let mut world = started(&example());
+    world.reports.clear();
+    world.generation += 1;
+    world.torn = 8;
+    let mut policy = example();
+    policy.published_udp.insert(443);
+    world.step(Input::PolicyChanged(Arc::new(policy.clone())));
+    world.run(1_500);
+    assert_eq!(world.table, Some(ruleset(&policy)));
+    assert!(world.reports.is_empty(), "{:?}", world.reports);
 }
 
 #[test]
