@@ -12,7 +12,7 @@ use jaco_model::data::{
     DataUse, Declaration, Link, connected_services, declared_data, links_among,
 };
 use jaco_model::entity::{Deployment, NodeStatus, RevisionRecord, Slot};
-use jaco_model::spec::{ServiceMode, ServiceSpec};
+use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,9 +51,8 @@ impl<'a> LinkedGroups<'a> {
         let record = service.record;
         let disabled = as_disabled(service);
         let services = || record.spec.services.values().chain(disabled);
-        let mut uses = Vec::from_iter(services().flat_map(|own| declared_data(&record.spec, own)));
-        uses.retain(|used| binds_all_replicas(state, service.deployment, used));
-        let links = [links_among(&uses), links_by_volume(&uses)].concat();
+        let uses = binding_uses(state, service.deployment, &record.spec, services());
+        let links = binding_links(&uses);
 
         let mut groups = Vec::new();
         let mut by_service = BTreeMap::new();
@@ -161,6 +160,17 @@ fn restored_node(
     state.replicas_of(service).find_map(|replica| cluster.index_of(replica.restored_on.as_ref()?))
 }
 
+/// Returns the data of these services that all their replicas need on their node.
+pub(super) fn binding_uses<'a>(
+    state: &State,
+    deployment: &Deployment,
+    spec: &'a DeploymentSpec,
+    services: impl Iterator<Item = &'a ServiceSpec>,
+) -> Vec<DataUse<'a>> {
+    let uses = services.flat_map(|service| declared_data(spec, service));
+    uses.filter(|used| binds_all_replicas(state, deployment, used)).collect()
+}
+
 /// The policy of placement over the links of a group: a link counts only if all replicas of the
 /// service need that data on their node. Replicas with data of their own may spread.
 fn binds_all_replicas(state: &State, deployment: &Deployment, used: &DataUse<'_>) -> bool {
@@ -176,6 +186,11 @@ fn binds_all_replicas(state: &State, deployment: &Deployment, used: &DataUse<'_>
         Declaration::Bind(_) => is_single,
         Declaration::Anonymous | Declaration::Upload(_) => false,
     }
+}
+
+/// Returns the links that [`binding_uses`] make.
+pub(super) fn binding_links<'a>(uses: &[DataUse<'a>]) -> Vec<Link<'a>> {
+    [links_among(uses), links_by_volume(uses)].concat()
 }
 
 /// Links the users of each local volume. It needs one node even if no backup has it, as with `tmpfs`.

@@ -8,6 +8,7 @@ pub(crate) mod linked_groups;
 pub(crate) mod lost_data;
 pub(crate) mod move_room;
 pub(crate) mod moves;
+pub(crate) mod new_data;
 pub(crate) mod project_place;
 pub(crate) mod restores;
 pub(crate) mod standby_place;

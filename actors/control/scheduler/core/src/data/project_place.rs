@@ -3,7 +3,6 @@
 //! Tested by `tests/scheduler/project_groups.rs`.
 
 use crate::placement::capacity::{ClusterCapacity, NodeIndex};
-use crate::placement::filter;
 use crate::placement::requirements::Resources;
 use jaco_model::entity::Deployment;
 use jaco_model::spec::ServiceSpec;
@@ -85,10 +84,8 @@ fn lost_part(state: &State, group: &DataGroup) -> Option<String> {
 fn reservations(state: &State, deployment: &Deployment, members: &[&ServiceSpec]) -> Resources {
     let mut total = Resources::default();
     for member in members {
-        let each = Resources::of(member);
-        for _ in 0..state.wanted_replicas(deployment, member).unwrap_or(0) {
-            total.add(&each);
-        }
+        let n_wanted = state.wanted_replicas(deployment, member).unwrap_or(0);
+        total.add(&Resources::of(member).times(n_wanted));
     }
     total
 }
@@ -99,12 +96,7 @@ fn with_room(
     nodes: BTreeSet<NodeIndex>,
     wanted: &Resources,
 ) -> BTreeSet<NodeIndex> {
-    let has_room = |index: &NodeIndex| {
-        let candidate = &cluster.nodes()[*index];
-        candidate.rejection.is_none()
-            && candidate.engine.is_none()
-            && filter::check_resources(candidate, wanted, &Resources::default()).is_none()
-    };
+    let has_room = |index: &NodeIndex| cluster.nodes()[*index].has_room_for(wanted);
     let roomy = BTreeSet::from_iter(nodes.iter().copied().filter(has_room));
     if roomy.is_empty() { nodes } else { roomy }
 }

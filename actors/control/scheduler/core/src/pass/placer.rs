@@ -105,7 +105,7 @@ impl<'a> Placer<'a> {
         self.with_selector(service, |placer, service, selector| {
             let slot = &service.slots[index];
             selector.count(&slot.slot, node);
-            selector.settle_project(node);
+            selector.settle_data(node);
             placer.occupy(node, &selector.claims, &slot.id, &slot.slot);
         });
         self.groups.add_placement(self.snapshot.state, &service.key, node);

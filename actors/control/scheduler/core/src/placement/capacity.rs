@@ -9,6 +9,7 @@ use crate::pass::snapshot::Snapshot;
 use crate::placement::address_filter::{AddressAllocator, AddressDemand};
 use crate::placement::allocations::{Allocations, Claims, NodeAllocation};
 use crate::placement::filter::{self, Reason};
+use crate::placement::requirements::Resources;
 use jaco_model::entity::{Node, Scope, Slot, Volume};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{NodeId, NodeName, ReplicaId, WallMs};
@@ -59,6 +60,15 @@ pub(crate) struct NodeCapacity<'a> {
     pub(crate) rejection: Option<Reason>,
     /// Result of filter 11.
     pub(crate) engine: Option<Reason>,
+}
+
+impl NodeCapacity<'_> {
+    /// Returns true if the node takes new replicas, and has these resources free.
+    pub(crate) fn has_room_for(&self, wanted: &Resources) -> bool {
+        self.rejection.is_none()
+            && self.engine.is_none()
+            && filter::check_resources(self, wanted, &Resources::default()).is_none()
+    }
 }
 
 impl<'a> ClusterCapacity<'a> {

@@ -3,6 +3,7 @@
 //! A group is the same for all its members, so it is kept while the pass stays with one deployment.
 
 use crate::data::linked_groups::LinkedGroups;
+use crate::data::new_data::{self, NewDataPlaces};
 use crate::data::project_place::{ProjectDemand, ProjectPlace};
 use crate::pass::service::Service;
 use crate::placement::capacity::{ClusterCapacity, NodeIndex};
@@ -11,7 +12,7 @@ use jaco_model::data::declared_data;
 use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The places of linked services and of the groups of projects.
+/// The places of linked services, of the groups of projects, and of new data.
 #[derive(Debug, Default)]
 pub(crate) struct GroupPlaces<'a> {
     /// The node on which this pass last placed an instance of each service.
@@ -20,6 +21,7 @@ pub(crate) struct GroupPlaces<'a> {
     project_nodes: BTreeMap<DeploymentName, NodeIndex>,
     linked: Option<LinkedGroups<'a>>,
     project: Option<ProjectDemand>,
+    new_data: Option<NewDataPlaces<'a>>,
 }
 
 impl<'a> GroupPlaces<'a> {
@@ -55,6 +57,22 @@ impl<'a> GroupPlaces<'a> {
         self.project.as_ref()?.place(state, cluster, self.project_nodes.get(deployment).copied())
     }
 
+    /// Returns the rank of each node for the first instance of a service, or nothing if its data
+    /// prefers no node.
+    pub(crate) fn ranks_for_new_data(
+        &mut self,
+        state: &State,
+        cluster: &ClusterCapacity<'_>,
+        service: &Service<'a>,
+    ) -> Vec<u32> {
+        if service.record.spec.project_data.is_some() || !new_data::is_new(state, &service.key) {
+            return Vec::new();
+        }
+        self.new_data.take_if(|places| !places.covers(service));
+        let find = || NewDataPlaces::around(state, cluster, service);
+        self.new_data.get_or_insert_with(find).ranks(cluster, service)
+    }
+
     /// Records the volumes that a new instance or run will create.
     pub(crate) fn add_volumes(&mut self, names: impl Iterator<Item = String>, node: NodeIndex) {
         if let Some(linked) = &mut self.linked {
@@ -67,6 +85,9 @@ impl<'a> GroupPlaces<'a> {
         let previous = self.placed_on.insert(service.clone(), node);
         if let Some(linked) = &mut self.linked {
             linked.add_placement(service, previous, node);
+        }
+        if let Some(places) = &mut self.new_data {
+            places.add_placement(service, node);
         }
         let (deployment, name) = service;
         if state.is_project_member(deployment, name) {

@@ -24,6 +24,15 @@ impl Resources {
         }
     }
 
+    /// Returns the reservations of `n_replicas` replicas.
+    pub(crate) fn times(mut self, n_replicas: u32) -> Resources {
+        let amounts = [&mut self.cpu_milli, &mut self.memory];
+        for amount in amounts.into_iter().chain(self.generic.values_mut()) {
+            *amount = amount.saturating_mul(u64::from(n_replicas));
+        }
+        self
+    }
+
     pub(crate) fn add(&mut self, other: &Resources) {
         self.cpu_milli = self.cpu_milli.saturating_add(other.cpu_milli);
         self.memory = self.memory.saturating_add(other.memory);

@@ -39,6 +39,8 @@ pub(crate) struct NodeSelector<'a> {
     pub(crate) linked: Option<BTreeSet<NodeIndex>>,
     /// Set for a member of the project's group.
     pub(crate) project: Option<ProjectPlace>,
+    /// The preference of data that does not exist yet, indexed by node. Empty without one.
+    pub(crate) new_data_ranks: Vec<u32>,
     /// Result of filters 3 to 5 and of the volume driver check, indexed by node. Empty if the
     /// service accepts any node.
     rejected: Vec<Option<Reason>>,
@@ -101,6 +103,7 @@ impl<'a> NodeSelector<'a> {
             ties: DataTies::default(),
             linked: None,
             project: None,
+            new_data_ranks: Vec::new(),
             rejected,
             load: vec![0; cluster.nodes().len()],
             slot_nodes: BTreeMap::new(),
@@ -113,8 +116,10 @@ impl<'a> NodeSelector<'a> {
         self.slot_nodes.insert(slot.clone(), node);
     }
 
-    /// Makes the node of a new instance that of its project's group.
-    pub(crate) fn settle_project(&mut self, node: NodeIndex) {
+    /// Makes the node of a new instance that of its project's group. The service's data is no longer
+    /// new, so further replicas follow it or spread.
+    pub(crate) fn settle_data(&mut self, node: NodeIndex) {
+        self.new_data_ranks.clear();
         if let Some(place) = &mut self.project {
             *place = ProjectPlace::On(node);
         }
@@ -177,7 +182,7 @@ impl<'a> NodeSelector<'a> {
         for node in cluster.emptiest_first() {
             // Once a node without a replica of the service fits, no fuller one can beat it.
             if zones.is_empty()
-                && let Some(Score { is_avoided: false, mode, .. }) = &best
+                && let Some(Score { is_avoided: false, new_data_rank: 0, mode, .. }) = &best
                 && let ModeScore::Spread { n_replicas: 0, n_instances: fewest } = *mode
                 && (ties.len() == TIES_MAX || cluster.nodes()[node].allocated.n_instances > fewest)
             {
@@ -285,6 +290,7 @@ impl<'a> NodeSelector<'a> {
                 || candidate.is_flapping
                 || candidate.node.paths.is_avoided
                 || self.failed_here(cluster, request, node),
+            new_data_rank: self.new_data_ranks.get(node).copied().unwrap_or(0),
             n_in_zones: zone.map(Option::unwrap_or_default).collect(),
             mode: self.mode_score(cluster, request, node),
         }
@@ -365,6 +371,8 @@ struct Score<'a> {
     /// The node is silent, flaps or is the avoided end of a path, or the slot has recently failed
     /// there.
     is_avoided: bool,
+    /// The preference for the first node of the service's data (`new_data.rs`).
+    new_data_rank: u32,
     /// For each spread preference, the service's replicas in the node's zone.
     n_in_zones: Vec<u32>,
     mode: ModeScore<'a>,

@@ -21,6 +21,7 @@ pub(crate) fn build<'a>(
     let mut selector = NodeSelector::new(cluster, service.demand(), service.n_wanted);
     selector.linked = groups.linked_nodes(state, cluster, service);
     selector.project = groups.project_place(state, cluster, service);
+    selector.new_data_ranks = groups.ranks_for_new_data(state, cluster, service);
     selector.ties =
         data_ties(state, service.record, service.spec, slots().filter_map(with_last_node));
     let retired = state.retired_service(&service.record.spec.name, &service.spec.name);

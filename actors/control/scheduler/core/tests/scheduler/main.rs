@@ -8,6 +8,7 @@ mod data_model;
 mod golden;
 mod large_deployments;
 mod manifests;
+mod new_data;
 mod project_groups;
 mod properties;
 mod route_ports;
