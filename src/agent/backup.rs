@@ -9,6 +9,7 @@ mod dump;
 pub(crate) mod frequent;
 mod holes;
 mod items;
+pub(crate) mod local;
 mod maintenance;
 mod pause;
 mod postgres;

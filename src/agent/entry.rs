@@ -101,6 +101,10 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
         Task::BackUpFrequently(task, options) => {
             backup::frequent::run(daemon, &task, &options).map(done)
         }
+        Task::Estimate(task) => Ok(Outcome::Estimated(backup::local::estimate(task))),
+        Task::Retain { repository, backups, may_repack } => {
+            backup::local::retain(daemon, &repository, &backups, may_repack).map(done)
+        }
         Task::List(repository) => catalog::list(daemon, &repository).map(Outcome::Listed),
         Task::Check(repository) => catalog::check(daemon, &repository).map(Outcome::Listed),
         Task::Restore(task) => {

@@ -13,7 +13,9 @@ mod wal;
 mod wal_receiver;
 
 pub use frame::{Lengths, PAYLOAD_MAX, encode};
-pub use message::{Answer, Outcome, Reply, Request, Source, StoreRequest, TargetFile};
+pub use message::{
+    Answer, Outcome, PartEstimate, Reply, Request, Source, StoreRequest, TargetFile,
+};
 pub use refresh::{
     DirectoryUse, PassKind, PassProgress, PassResult, ReceiveTask, ReceivedPlace, SendTask,
 };
@@ -23,8 +25,9 @@ pub use standby::{
 };
 pub use stream::{WalConfirmation, WalFrame, WalReply, WalResume};
 pub use task::{
-    BackUpTask, CopyAction, ExtractTask, FrequentOptions, IdShifts, MaintenanceLevel, MarkerFile,
-    OverwriteTask, OverwrittenPlace, Place, Repository, RestoreTask, RestoredPlace, Task,
+    BackUpTask, CopyAction, ExtractTask, FrequentOptions, IdShifts, LocalLimits, MaintenanceLevel,
+    MarkerFile, OverwriteTask, OverwrittenPlace, Place, Repository, RestoreTask, RestoredPlace,
+    Task,
 };
 pub use wal::{BaseBackupWal, ControlQuery, WalCutoff, WalState, WalStream};
 pub use wal_receiver::{

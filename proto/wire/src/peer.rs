@@ -168,6 +168,8 @@ numbers! {
         SurveyPostgres = 52,
         /// Measure what takes the space of the peer's disks.
         MeasureDisk = 60,
+        /// Read a repository of the peer's local backups (a stream).
+        ServeLocalBackups = 61,
     }
 }
 

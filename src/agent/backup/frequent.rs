@@ -35,7 +35,11 @@ pub(crate) fn run(
     options: &FrequentOptions,
 ) -> Result<(), Fault> {
     limit_processors();
-    let backend = Backend::with_disk_cache(daemon, DiskCache::new(&options.cache));
+    // A local repository is as near as a cache, which would only take more of the disk.
+    let backend = match task.local_limits {
+        Some(_) => Backend::new(daemon),
+        None => Backend::with_disk_cache(daemon, DiskCache::new(&options.cache)),
+    };
     let target = Opened::open_or_create(backend, &task.repository)?;
     let noted = damage::noted(&target.backend.files)?;
     // A new backup must not rely on a pack that a reader has found damaged.
@@ -117,6 +121,10 @@ impl Run<'_> {
             }
             let cause = because("the WAL had outgrown the database");
             self.store_full(server, &cause)?;
+            // Only the last snapshot of a local backup stays, and the next one must continue that.
+            if self.task.local_limits.is_some() {
+                return Ok(());
+            }
             // The old history ends after the new one has begun, so that no second is between them.
             match self.continued(&wal, &last) {
                 Ok(Continued { point, span, .. }) => Ok(self.publish(

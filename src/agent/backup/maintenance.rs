@@ -93,7 +93,7 @@ fn thin(
     Ok(())
 }
 
-fn remove_snapshot(target: &Opened, id: &str) -> Result<(), Fault> {
+pub(super) fn remove_snapshot(target: &Opened, id: &str) -> Result<(), Fault> {
     let file = id.parse().expect("it was formatted from an id");
     target.backend.files.remove(FileType::Snapshot, &file)
 }
@@ -162,10 +162,13 @@ fn unsaved_members(contents: &Contents) -> Vec<ServiceName> {
 /// Marks unused packs, and deletes those that were marked 23 h ago. A restore that has begun before
 /// can still read them.
 fn prune(target: &Opened) -> Result<(), Fault> {
+    prune_with(target, &PruneOptions::default())
+}
+
+pub(super) fn prune_with(target: &Opened, options: &PruneOptions) -> Result<(), Fault> {
     let repository = target.tuned(Chunker::FixedSize)?;
-    let options = PruneOptions::default();
-    let plan = target.checked(repository.prune_plan(&options))?;
-    target.checked(repository.prune(&options, plan))
+    let plan = target.checked(repository.prune_plan(options))?;
+    target.checked(repository.prune(options, plan))
 }
 
 /// Checks that the index has each tree and blob of each snapshot.

@@ -2,13 +2,13 @@
 
 use crate::backend::locked;
 use crate::daemon::Daemon;
-use crate::point::Part;
+use crate::point::{Part, check_room};
 use crate::refresh::Replica;
 use crate::room;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ByteSize, ErrorCode, Fault};
 use jaco_refresh::EntryPath;
 use jaco_wal::{Layout, Obstacle, Source, Spool, WalCopy, WalSpan};
-use jaco_wire::agent::BackUpTask;
+use jaco_wire::agent::{BackUpTask, LocalLimits};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::ops::Range;
@@ -33,6 +33,7 @@ pub(super) struct Server {
     pub(super) wal: String,
     /// These two, and the tablespaces.
     pub(super) directories: Vec<PathBuf>,
+    limits: Option<LocalLimits>,
 }
 
 /// The WAL of a [`Server`] since the start of a backup, or since the backup before.
@@ -45,7 +46,10 @@ pub(super) struct ServerWal<'a> {
 
 /// A file without a name, which therefore ends with the agent.
 #[derive(Clone, Debug)]
-pub(super) struct SpoolFile(Arc<File>);
+pub(super) struct SpoolFile {
+    file: Arc<File>,
+    limits: Option<LocalLimits>,
+}
 
 impl Server {
     pub(super) fn find(daemon: &Daemon, task: &BackUpTask) -> Result<Server, Obstacle> {
@@ -70,7 +74,7 @@ impl Server {
         let database = layout.database();
         let data = in_backup(&database.data)?;
         let wal = in_backup(&database.wal)?;
-        Ok(Server { replica, layout, data, wal, directories })
+        Ok(Server { replica, layout, data, wal, directories, limits: task.local_limits })
     }
 
     /// Begins to read the WAL at the end of `earlier`, or else at the present segment.
@@ -79,7 +83,7 @@ impl Server {
         spool_directory: &Path,
         earlier: Option<&WalSpan>,
     ) -> Result<ServerWal<'_>, Obstacle> {
-        let spool = SpoolFile::create(spool_directory).map_err(spool_failed)?;
+        let spool = SpoolFile::create(spool_directory, self.limits).map_err(spool_failed)?;
         let layout = self.layout.clone();
         let copy = match earlier {
             Some(earlier) => WalCopy::resume(&self.replica, layout, spool.clone(), earlier)?,
@@ -122,18 +126,21 @@ impl ServerWal<'_> {
 }
 
 impl SpoolFile {
-    fn create(directory: &Path) -> io::Result<SpoolFile> {
+    fn create(directory: &Path, limits: Option<LocalLimits>) -> io::Result<SpoolFile> {
+        if limits.is_some() {
+            fs::create_dir_all(directory)?;
+        }
         let path = directory.join("wal-spool");
         let mut options = File::options();
         let file =
             options.read(true).write(true).create(true).truncate(true).mode(0o600).open(&path)?;
         fs::remove_file(&path)?;
-        Ok(SpoolFile(Arc::new(file)))
+        Ok(SpoolFile { file: Arc::new(file), limits })
     }
 
     /// Returns a reader of a range. Several can be used at once.
     pub(super) fn reader(&self, range: Range<u64>) -> impl Read + Send + use<> {
-        RangeReader { file: Arc::clone(&self.0), range }
+        RangeReader { file: Arc::clone(&self.file), range }
     }
 }
 
@@ -144,17 +151,29 @@ impl Spool for SpoolFile {
             let message = "PostgreSQL has written more than 1 GiB of WAL for one backup";
             return Err(Fault::new(ErrorCode::LimitExceeded, message));
         }
-        if length > room::bytes_left(&self.0).map_err(spool_failed)? {
+        if let Some(LocalLimits { wal_bytes, full_percent, .. }) = self.limits {
+            if offset + length > wal_bytes {
+                let message =
+                    format!("PostgreSQL has written more than {} of WAL", ByteSize(wal_bytes));
+                return Err(Fault::new(ErrorCode::NoSpace, message));
+            }
+            check_room(
+                &rustix::fs::fstatvfs(&*self.file).map_err(spool_failed)?,
+                length,
+                full_percent,
+            )?;
+        }
+        if length > room::bytes_left(&self.file).map_err(spool_failed)? {
             return Err(Fault::new(
                 ErrorCode::NoSpace,
                 "the node has no room for a copy of the WAL",
             ));
         }
-        self.0.write_all_at(bytes, offset).map_err(spool_failed)
+        self.file.write_all_at(bytes, offset).map_err(spool_failed)
     }
 
     fn read(&self, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
-        self.0.read_exact_at(buffer, offset).map_err(spool_failed)
+        self.file.read_exact_at(buffer, offset).map_err(spool_failed)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The pause lists only the entries that may have changed. [`ShortPause`] has the steps and their proof.
 
-use super::spool::{Directory, Spool};
+use super::spool::{Allowance, Directory, Spool};
 use super::{CapturedFile, Tree, mebibytes};
 use jaco_kit::Stopwatch;
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -54,9 +54,10 @@ impl Part {
         for place in &task.places {
             Directory::remove_stale(&place.work, &task.group)?;
         }
+        let allowance = task.local_limits.map(Allowance::new).map(Arc::new);
         let mut parts = Vec::new();
         for place in &task.places {
-            let directory = Directory::create(&place.work, &task.group)?;
+            let directory = Directory::create(&place.work, &task.group)?.within(allowance.clone());
             let tree = Arc::new(Tree::open(place, task, directory.path())?.omitting(omitted));
             parts.push(Part::of_tree(tree, directory)?);
         }

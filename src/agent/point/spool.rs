@@ -15,8 +15,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub(crate) use directory::Directory;
 pub(super) use directory::unwritable;
+pub(crate) use directory::{Allowance, Directory, check_room, disk_use};
 
 /// The copies of one part.
 #[derive(Debug)]

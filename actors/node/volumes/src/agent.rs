@@ -249,7 +249,9 @@ async fn await_result(
 /// Returns the code of the error if the agent of a task dies.
 fn failure_code(task: &Task) -> ErrorCode {
     match task {
-        Task::BackUp(_) | Task::BackUpFrequently(..) => ErrorCode::BackupFailed,
+        Task::BackUp(_) | Task::BackUpFrequently(..) | Task::Estimate(_) | Task::Retain { .. } => {
+            ErrorCode::BackupFailed
+        }
         Task::Serve { .. } => ErrorCode::TargetUnavailable,
         // A move starts another agent after an error with this code.
         Task::Send(_)
@@ -293,6 +295,7 @@ fn needs_trusted_attributes(task: &Task) -> bool {
         task,
         Task::BackUp(_)
             | Task::BackUpFrequently(..)
+            | Task::Estimate(_)
             | Task::Restore(_)
             | Task::Overwrite(_)
             | Task::Extract(_)

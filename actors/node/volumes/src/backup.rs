@@ -5,6 +5,7 @@ mod empty_dump;
 pub(crate) mod frequent;
 mod hooks;
 pub(crate) mod inherited_hooks;
+pub(crate) mod local;
 mod places;
 mod session;
 
@@ -27,8 +28,9 @@ use jaco_queries::{accepted_backup, lacks_backup_container};
 use jaco_state::{DataGroup, State};
 use jaco_targets::{Patience, Store};
 use jaco_volumes_core::PausePurpose;
-use jaco_wire::agent::{BackUpTask, Outcome, Task};
+use jaco_wire::agent::{BackUpTask, Outcome, Place, Repository, Task};
 use session::{BackupSession, SessionWork};
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Mutex;
 
@@ -54,6 +56,7 @@ struct Results {
     coverage: Mutex<Option<Coverage>>,
     /// The time for which services were held, in all pauses.
     pause: Mutex<Option<Millis>>,
+    n_pauses: AtomicU32,
     forgotten: Mutex<Vec<ForgottenBackup>>,
     /// The error of the `after` hook. The files are captured by then, so the backup goes on.
     failed_hook: OnceLock<Fault>,
@@ -241,46 +244,59 @@ async fn prepare(
         Vec::new()
     };
     let mut mounts = Mounts::default();
-    let places = places::mount(&engine, &state, &group.key, &parts, &mut mounts).await?;
+    let places = places::mount(&engine, &state, &group.key, &name, &parts, &mut mounts).await?;
     let shift = id_shift(&engine, &state, &group.key).await?;
-    let members = group.member_backups.iter();
-    let member_excludes = members.map(|(name, own)| (name.clone(), own.exclude.clone())).collect();
     let task = BackUpTask {
-        repository,
-        group: name,
-        places,
-        capture: group.capture.clone(),
         exclude: spec.exclude.clone(),
-        member_excludes,
-        contents: contents(&state, group, spec, &parts, shift),
-        now: volumes.cluster.now(),
         timezone: spec.timezone.clone(),
-        keep: None,
-        is_requested: false,
-        accepted: None,
         search_limit: Millis(spec.timeout.0 / SEARCH_SHARE),
-        is_check_due: false,
         has_frequent: spec.every.is_some(),
+        ..plain_task(&state, group, repository, places, shift, volumes.cluster.now())
     };
     Ok(Prepared { store, parts, mounts, task })
 }
 
-fn contents(
+/// Returns a task without the settings of the group's `backup`. It forgets and checks nothing.
+fn plain_task(
     state: &State,
     group: &DataGroup,
-    spec: &BackupSpec,
-    parts: &[Found],
+    repository: Repository,
+    places: Vec<Place>,
     id_shift: IdShift,
-) -> Contents {
+    now: WallMs,
+) -> BackUpTask {
+    let members = group.member_backups.iter();
+    BackUpTask {
+        repository,
+        group: group.key.to_string(),
+        contents: contents(state, group, &places, id_shift),
+        places,
+        capture: group.capture.clone(),
+        exclude: Vec::new(),
+        member_excludes: members.map(|(name, own)| (name.clone(), own.exclude.clone())).collect(),
+        now,
+        timezone: "UTC".to_owned(),
+        keep: None,
+        is_requested: false,
+        accepted: None,
+        search_limit: Millis(0),
+        is_check_due: false,
+        has_frequent: false,
+        local_limits: None,
+    }
+}
+
+fn contents(state: &State, group: &DataGroup, places: &[Place], id_shift: IdShift) -> Contents {
+    let has_files = group.backup.as_ref().is_none_or(|spec| spec.files);
     let revision = state.current(&group.key.deployment);
     let pin = revision.and_then(|revision| revision.images.get(&group.key.service));
     let pin = pin.cloned().unwrap_or_default();
     Contents {
-        capture: if spec.files { group.capture.as_str() } else { "dump" }.to_owned(),
+        capture: if has_files { group.capture.as_str() } else { "dump" }.to_owned(),
         revision: revision.map_or(0, |revision| revision.number.0),
         image: pin.reference,
         image_digest: pin.digest,
-        parts: parts.iter().map(|found| found.part.clone()).collect(),
+        parts: places.iter().map(|place| place.part.clone()).collect(),
         dump: group.backup.as_ref().and_then(dump_name),
         id_shift,
         members: members(state, group),

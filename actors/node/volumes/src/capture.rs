@@ -14,7 +14,7 @@ use jaco_runtime::{Audit, Breach, CommandOutput, Hold, HoldKind, Writer};
 use jaco_state::DataGroup;
 use jaco_volumes_core::{PausePurpose, may_spare_server};
 use jaco_wire::agent::Request;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::OwnedMutexGuard;
 
@@ -37,9 +37,9 @@ impl HoldLocks {
 /// Writers that are held. Dropping it releases them.
 pub(crate) struct HeldWriters {
     hold: Hold,
-    /// `None` if there was nothing to hold, as in a stopped service.
-    meter: Option<HoldMeter>,
-    _turn: OwnedMutexGuard<()>,
+    /// One for each group. Empty if there was nothing to hold, as in a stopped service.
+    meters: Vec<HoldMeter>,
+    _turns: Vec<OwnedMutexGuard<()>>,
 }
 
 impl HeldWriters {
@@ -94,27 +94,48 @@ impl HeldWriters {
             Capture::Stop { max_pause } => (HoldKind::Stop, max_pause),
             Capture::Live | Capture::Tar { .. } => return Err(unexpected(&Request::Pause)),
         };
-        let turn = volumes.hold_locks.lock(&group.key).await;
+        let turns = take_turns(volumes, group).await;
         let mut writers = writers(volumes, group, parts);
         writers.retain(|writer| spared.is_none_or(|spared| spared.replica != writer.id.replica));
         let hold = volumes.driver()?.hold(&writers, sources, kind, limit.std()).await?;
         let had_writers = writers.iter().any(|writer| !writer.status.state.has_ended());
-        let meter = had_writers.then(|| volumes.pauses.meter(&group.key, purpose));
-        Ok(HeldWriters { hold, meter, _turn: turn })
+        let held = if had_writers { held_groups(volumes, group) } else { BTreeSet::new() };
+        let meters = held.iter().map(|key| volumes.pauses.meter(key, purpose)).collect();
+        Ok(HeldWriters { hold, meters, _turns: turns })
     }
 
     pub(crate) fn had_writers(&self) -> bool {
-        self.meter.is_some()
+        !self.meters.is_empty()
     }
 
     /// Returns the length of the hold, or the error that voids its point.
     pub(crate) async fn release(mut self) -> Result<Millis, Fault> {
         let length = Millis::from(self.hold.release().await?);
-        if let Some(meter) = &mut self.meter {
+        for meter in &mut self.meters {
             meter.exact = Some(length);
         }
         Ok(length)
     }
+}
+
+/// Waits until no other hold has a container of the group. All callers lock in one order.
+pub(crate) async fn take_turns(volumes: &Volumes, group: &DataGroup) -> Vec<OwnedMutexGuard<()>> {
+    let mut turns = Vec::new();
+    for key in held_groups(volumes, group) {
+        turns.push(volumes.hold_locks.lock(&key).await);
+    }
+    turns
+}
+
+/// Returns the key of a group, and those of the groups that a local backup has joined into it.
+fn held_groups(volumes: &Volumes, group: &DataGroup) -> BTreeSet<GroupKey> {
+    let mut keys = BTreeSet::from([group.key.clone()]);
+    if group.key.is_project() {
+        let mut joined = volumes.state().groups_of(&group.key.deployment);
+        joined.retain(|real| real.services.iter().any(|name| group.services.contains(name)));
+        keys.extend(joined.into_iter().map(|real| real.key));
+    }
+    keys
 }
 
 /// Returns true if this instance, or else any container, runs and can write to one of the sources.

@@ -8,6 +8,8 @@ mod buffers;
 mod pieces;
 mod server;
 
+pub(crate) use server::relay_calls;
+
 use crate::pacing;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -67,7 +69,7 @@ impl DirectoryStore {
         DirectoryStore::over(|input| rpc.duplex(node, ServeDirectory { path }, input))
     }
 
-    fn over(connect: impl FnOnce(Items<Raw>) -> Items<Raw>) -> DirectoryStore {
+    pub(crate) fn over(connect: impl FnOnce(Items<Raw>) -> Items<Raw>) -> DirectoryStore {
         let (sent, mut to_send) = mpsc::channel(QUEUED_REQUESTS);
         let frames = stream::poll_fn(move |context| to_send.poll_recv(context));
         let pieces = frames.flat_map(|Frame { request, payload }| pieces::cut(&request, payload));

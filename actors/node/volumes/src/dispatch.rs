@@ -2,7 +2,9 @@
 
 use crate::purpose::Purpose;
 use crate::volumes::Volumes;
-use crate::{backup, copies, moves, promote, recover, restore, standbys, upgrade, volatility};
+use crate::{
+    backup, copies, local, moves, promote, recover, restore, standbys, upgrade, volatility,
+};
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -33,6 +35,7 @@ impl Volumes {
     async fn follow_and_clean_up(self) {
         tokio::select! {
             () = self.dispatch() => {}
+            never = local::run(&self) => match never {},
             never = moves::remove_leftovers(&self) => match never {},
             never = standbys::work::remove_leftovers(&self) => match never {},
             never = standbys::history::remove_unneeded(&self) => match never {},
@@ -79,7 +82,10 @@ impl Volumes {
     /// Returns the work once the state shows its result, so that it is not chosen again.
     async fn perform(&self, work: Work) -> Work {
         match &work {
-            Work::Recover => repeat(&work, || recover::run(self)).await,
+            Work::Recover => {
+                repeat(&work, || recover::run(self)).await;
+                self.local.is_recovered.send_replace(true);
+            }
             Work::Mark(name) => repeat(&work, || copies::mark(self, name)).await,
             Work::Remove(key) => repeat(&work, || copies::remove(self, key)).await,
             Work::Maintain(id) => {

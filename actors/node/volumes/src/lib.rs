@@ -3,6 +3,7 @@
 //! ```text
 //! dispatch                 the start of the work that `jaco-volumes-core` chooses
 //! backup, restore, copies  that work, and `report` for its results
+//! local                    the store of local backups, their times and their expiry
 //! moves                    both sides of a move
 //! upgrade                  the data of PostgreSQL in a later major version
 //! standbys                 both sides of a standby
@@ -29,6 +30,7 @@ mod copies;
 mod directory;
 mod dispatch;
 mod keeper;
+mod local;
 mod moves;
 mod notes;
 mod pacing;

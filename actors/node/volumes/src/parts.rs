@@ -53,6 +53,22 @@ pub(crate) async fn find(
     me: &NodeId,
     purpose: Purpose,
 ) -> Result<Vec<Found>, Fault> {
+    let found = find_existing(engine, state, group, me, purpose).await?;
+    // A move takes a part along that was never created, as an empty one.
+    if found.is_empty() && !purpose.is_refresh() {
+        return Err(missing_data(state, me, &format!("volume of {}", group.key), purpose));
+    }
+    Ok(found)
+}
+
+/// Like [`find`], but a group may have no data yet.
+pub(crate) async fn find_existing(
+    engine: &Engine,
+    state: &State,
+    group: &DataGroup,
+    me: &NodeId,
+    purpose: Purpose,
+) -> Result<Vec<Found>, Fault> {
     let mut found = Vec::new();
     for (part, source) in &group.parts {
         if !is_kept(state, &group.key, me, part, source) {
@@ -80,10 +96,6 @@ pub(crate) async fn find(
             }
             found.extend(located);
         }
-    }
-    // A move takes a part along that was never created, as an empty one.
-    if found.is_empty() && !purpose.is_refresh() {
-        return Err(missing_data(state, me, &format!("volume of {}", group.key), purpose));
     }
     require_primaries(engine, &found, purpose).await?;
     Ok(found)

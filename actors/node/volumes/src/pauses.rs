@@ -69,7 +69,7 @@ pub(crate) async fn run_suspended_checks(
 ) -> Result<(), Fault> {
     let engine = volumes.engine().await?;
     // A pause for another purpose would hide a check, or fail it.
-    let _turn = volumes.hold_locks.lock(&group.key).await;
+    let _turns = capture::take_turns(volumes, group).await;
     let mut checks = Vec::new();
     let mut suspended = Vec::new();
     for writer in capture::writers(volumes, group, parts) {

@@ -39,7 +39,7 @@ impl QueriedServer {
         query: &ControlQuery,
     ) -> Result<Bytes, Fault> {
         // Docker starts no command in a container that a backup has paused.
-        let _turn = volumes.hold_locks.lock(&group.key).await;
+        let _turns = capture::take_turns(volumes, group).await;
         let mut replicas = capture::writers(volumes, group, parts);
         replicas.retain(|instance| instance.run.is_none() && !instance.status.state.has_ended());
         replicas.sort_by_key(|instance| {

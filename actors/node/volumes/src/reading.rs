@@ -67,9 +67,8 @@ impl Volumes {
     ) -> Result<Items<Vec<u8>>, Fault> {
         let mut output = self.worker.clone().stream(|output| async move {
             let _reader = self.admit_reader().await?;
-            let (store, repository) = self
-                .open_repository(&target, &group.to_string(), false, &Patience::brief())
-                .await?;
+            let (store, repository) =
+                self.open_backup(&target, &group.to_string(), &backup, &Patience::brief()).await?;
             let task = Task::Export { repository, backup, form };
             let agent = Agent::start(&self, Mounts::default(), task).await?;
             let exported = agent.run(Some(&*store), &Export(output)).await;
@@ -95,7 +94,7 @@ impl Volumes {
             let _reader = self.admit_reader().await?;
             let path = group.to_string();
             let (store, repository) =
-                self.open_repository(&target, &path, false, &Patience::brief()).await?;
+                self.open_backup(&target, &path, &backup, &Patience::brief()).await?;
             let mut mounts = Mounts::default();
             let directory = mounts.writable(AgentSource::Volume(volume));
             let id_shifts = IdShifts { from: id_shift, to };

@@ -3,6 +3,7 @@
 use crate::volumes::Volumes;
 use jaco_model::command::{Command, DataReport, MoveReport, StandbyReport};
 use jaco_model::entity::{DataOperation, DataPhase, Role, StandbyPhase, VolumeCopy};
+use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use jaco_targets::Patience;
@@ -22,7 +23,8 @@ const WAIT_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 impl Volumes {
     /// Raises the alert of a repository if the error of one of its readers is damage.
     pub(crate) async fn report_if_damage(&self, target: &str, repository: &str, fault: &Fault) {
-        if fault.code != ErrorCode::BackupInvalid {
+        // The node of a local repository starts it anew instead.
+        if fault.code != ErrorCode::BackupInvalid || target == LOCAL_TARGET {
             return;
         }
         tracing::warn!(target, repository, %fault, "a repository of backups is damaged");
@@ -95,7 +97,10 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
         // The marks that follow wait for the state themselves.
         DataReport::Found { .. } => true,
         // One that does not apply never shows, so its sender watches the state.
-        DataReport::Sync { .. } => true,
+        DataReport::Sync { .. }
+        | DataReport::LocalRepository(_)
+        | DataReport::LocalRepositoryGone { .. }
+        | DataReport::DeployBackup { .. } => true,
         DataReport::Examined { instance, volatility, replaced_mounts } => {
             state.instances.get(instance).is_none_or(|known| {
                 known.status.volatility == *volatility

@@ -54,7 +54,7 @@ async fn fill(
     patience: &Patience,
 ) -> Result<Vec<(Part, String)>, Fault> {
     let (store, repository) =
-        volumes.open_repository(&operation.target, &work.repository, false, patience).await?;
+        volumes.open_backup(&operation.target, &work.repository, &work.backup.id, patience).await?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
     filling::check_names(volumes, &engine, &operation.incoming(), Purpose::Restore).await?;

@@ -4,6 +4,7 @@ use crate::directory::DirectoryStore;
 use crate::volumes::Volumes;
 use futures_util::future::BoxFuture;
 use jaco_model::entity::BackupTarget;
+use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::spec::{OBJECT_MAX, SecretText};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
@@ -75,6 +76,20 @@ impl Volumes {
         patience: &Patience,
     ) -> Result<(Arc<dyn Store>, Repository), Fault> {
         Ok(self.reach_target(target, to_write, patience).await?.repository(path))
+    }
+
+    /// Opens the repository that has a backup, to read it. A local one is found by the backup's id.
+    pub(crate) async fn open_backup(
+        &self,
+        target: &str,
+        path: &str,
+        backup: &str,
+        patience: &Patience,
+    ) -> Result<(Arc<dyn Store>, Repository), Fault> {
+        if target == LOCAL_TARGET {
+            return self.open_local_backup(backup).await;
+        }
+        self.open_repository(target, path, false, patience).await
     }
 
     async fn open_root(

@@ -4,6 +4,7 @@ use crate::add_target::ProbeTarget;
 use crate::backup::frequent;
 use crate::capture::HoldLocks;
 use crate::directory::ServeDirectory;
+use crate::local::{LocalBackups, ServeLocalBackups};
 use crate::moves::{self, Moves};
 use crate::notes::Notes;
 use crate::pauses::GroupPauses;
@@ -73,6 +74,7 @@ pub struct Volumes {
     pub(crate) standby_fences: Notes,
     /// The servers whose commits may wait for a WAL receiver, by group.
     pub(crate) waiting_servers: Notes,
+    pub(crate) local: Arc<LocalBackups>,
     pub(crate) moves: Arc<Moves>,
     pub(crate) standbys: Arc<Standbys>,
     pub(crate) hold_locks: Arc<HoldLocks>,
@@ -108,6 +110,7 @@ impl Volumes {
             standby_starts: Notes(directory.join("standby-starts")),
             standby_fences: Notes(directory.join("standby-fences")),
             waiting_servers: Notes(directory.join("waiting-servers")),
+            local: Arc::new(LocalBackups::new(data_dir)),
             moves: Arc::default(),
             standbys: Arc::default(),
             hold_locks: Arc::default(),
@@ -126,6 +129,9 @@ impl Volumes {
     pub fn register(&self, handlers: &mut Handlers) {
         handlers.call(self.clone(), |volumes, _, call: ProbeTarget| call.serve(volumes));
         handlers.stream(self.clone(), |volumes, _, call: ServeDirectory, input| {
+            call.serve(volumes, input)
+        });
+        handlers.stream(self.clone(), |volumes, _, call: ServeLocalBackups, input| {
             call.serve(volumes, input)
         });
         moves::register(self, handlers);
@@ -179,12 +185,22 @@ pub(crate) async fn id_shift(
     state: &State,
     key: &GroupKey,
 ) -> Result<IdShift, Fault> {
+    let services = state.services_of_owner(&key.deployment, key.owner());
+    id_shift_of(engine, state, key, services).await
+}
+
+/// Like [`id_shift`], for these services of the group's deployment.
+pub(crate) async fn id_shift_of(
+    engine: &Engine,
+    state: &State,
+    key: &GroupKey,
+    services: Vec<&ServiceName>,
+) -> Result<IdShift, Fault> {
     let uses_host_ids = |name: &ServiceName| {
         let revision = state.current(&key.deployment);
         let service = revision.and_then(|revision| revision.spec.services.get(name));
         service.is_some_and(|service| service.container.security.userns_host)
     };
-    let services = state.services_of_owner(&key.deployment, key.owner());
     if !services.is_empty() && services.into_iter().all(uses_host_ids) {
         return Ok(IdShift::default());
     }

@@ -151,6 +151,19 @@ pub struct TargetFile {
     pub size: u64,
 }
 
+/// The size of a part without its excluded files, and the room on its disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartEstimate {
+    /// Bytes of its files, without holes. The files of hard links count once.
+    pub size: u64,
+    pub files: u64,
+    /// The bytes of the files that have just been written, which a pause needs in a spool.
+    pub busy_bytes: u64,
+    /// The bytes of the file system that gets the spool, as `df` counts them.
+    pub disk_used: u64,
+    pub disk_available: u64,
+}
+
 /// The result of a task.
 #[derive(Debug, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "an agent has one")]
@@ -164,6 +177,8 @@ pub enum Outcome {
     /// The digest of the files that the WAL does not cover, or `None` without PostgreSQL.
     Fingerprint(Option<u64>),
     Measured(Vec<DirectoryUse>),
+    /// Has an entry for each place.
+    Estimated(Vec<Result<PartEstimate, Fault>>),
     Standby(StandbyState),
     /// Like [`Outcome::Standby`], for settled copies that lack WAL which their node has confirmed.
     #[serde(rename = "ShortLog")]

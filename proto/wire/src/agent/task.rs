@@ -8,16 +8,26 @@ use jaco_model::entity::{Contents, Marker, Part, Replay};
 use jaco_model::spec::{Capture, IdShift, Retention, SecretText};
 use jaco_model::{Millis, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// The work of an agent. Only one that lists backups gets further tasks.
+/// The work of an agent. Only one that lists backups or estimates their size gets further tasks.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Task {
     BackUp(BackUpTask),
     /// It sends [`super::Request::Covered`] once the repository has the files. The task has no dumps,
     /// and its fields from `keep` on are ignored, except `search_limit`.
     BackUpFrequently(BackUpTask, FrequentOptions),
+    /// Returns [`super::Outcome::Estimated`] for the places of a backup. It opens no repository.
+    Estimate(BackUpTask),
+    /// Removes all snapshots but those with these ids, and at once all packs that they do not need.
+    /// Nothing else may use the repository meanwhile.
+    Retain {
+        repository: Repository,
+        backups: BTreeSet<String>,
+        /// Also rewrite packs that are partly unused, which takes room for a while.
+        may_repack: bool,
+    },
     /// Lists the backups of a repository.
     List(Repository),
     /// Like [`Task::List`], after reading all data.
@@ -120,6 +130,19 @@ pub struct BackUpTask {
     pub is_check_due: bool,
     /// The group has `backup.every`.
     pub has_frequent: bool,
+    /// Set for a local backup.
+    pub local_limits: Option<LocalLimits>,
+}
+
+/// The bounds of the work files of a local backup, which count for its budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocalLimits {
+    /// For the spools of all parts together.
+    pub spool_bytes: u64,
+    /// For the copy of PostgreSQL's WAL.
+    pub wal_bytes: u64,
+    /// Neither may fill its disk further than this.
+    pub full_percent: u64,
 }
 
 impl BackUpTask {
@@ -133,7 +156,8 @@ impl BackUpTask {
 /// The further settings of a backup for `backup.every`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct FrequentOptions {
-    /// A directory that lasts between the backups, unless somebody removes it.
+    /// A directory that lasts between the backups, unless somebody removes it. A local backup
+    /// keeps nothing in it, and creates it if needed.
     pub cache: PathBuf,
     pub maintenance: MaintenanceLevel,
     /// A history of PostgreSQL ends once its WAL exceeds both this and the database.

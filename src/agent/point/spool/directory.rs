@@ -3,10 +3,14 @@
 use crate::point::mebibytes;
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::LocalLimits;
+use rustix::fs::StatVfs;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A spool never fills a disk further, because the service needs room too.
 const FULL_PERCENT: u64 = 90;
@@ -16,7 +20,32 @@ const HINT: &str = "free some room, or use `backup.dump` with `files: false`, `c
 
 /// A new directory, which is removed when dropped.
 #[derive(Debug)]
-pub(crate) struct Directory(PathBuf);
+pub(crate) struct Directory {
+    path: PathBuf,
+    allowance: Option<Arc<Allowance>>,
+}
+
+/// The room that the spools of a local backup share.
+#[derive(Debug)]
+pub(crate) struct Allowance {
+    limits: LocalLimits,
+    taken: AtomicU64,
+}
+
+impl Allowance {
+    pub(crate) fn new(limits: LocalLimits) -> Allowance {
+        Allowance { limits, taken: AtomicU64::new(0) }
+    }
+
+    fn take(&self, bytes: u64) -> Result<(), Fault> {
+        let limit = self.limits.spool_bytes;
+        if self.taken.fetch_add(bytes, Ordering::Relaxed) + bytes > limit {
+            let message = format!("the work files need more than their {}", mebibytes(limit));
+            return Err(Fault::new(ErrorCode::NoSpace, message));
+        }
+        Ok(())
+    }
+}
 
 impl Directory {
     /// Removes the spools that a killed agent of the group has left.
@@ -30,26 +59,34 @@ impl Directory {
     pub(crate) fn create(work: &Path, group: &str) -> Result<Directory, Fault> {
         let path = of_group(work, group).join(format!("{:x}", Entropy.id().map_err(unwritable)?));
         DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(unwritable)?;
-        Ok(Directory(path))
+        Ok(Directory { path, allowance: None })
+    }
+
+    pub(crate) fn within(mut self, allowance: Option<Arc<Allowance>>) -> Directory {
+        self.allowance = allowance;
+        self
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.0
+        &self.path
     }
 
     /// Fails with `no_space` if these bytes would fill the disk too far.
     pub(in crate::point) fn check_room(&self, bytes: u64) -> Result<(), Fault> {
-        let disk = rustix::fs::statvfs(&self.0).map_err(|error| unwritable(error.into()))?;
-        let used = disk.f_blocks.saturating_sub(disk.f_bfree) * disk.f_frsize;
-        check_room(used, disk.f_bavail * disk.f_frsize, bytes)
+        let disk = rustix::fs::statvfs(&self.path).map_err(|error| unwritable(error.into()))?;
+        let Some(allowance) = &self.allowance else {
+            return check_room(&disk, bytes, FULL_PERCENT);
+        };
+        check_room(&disk, bytes, allowance.limits.full_percent)?;
+        allowance.take(bytes)
     }
 }
 
 impl Drop for Directory {
     fn drop(&mut self) {
         // The next backup removes what stays.
-        let _ = fs::remove_dir_all(&self.0);
-        let _ = self.0.parent().map(fs::remove_dir);
+        let _ = fs::remove_dir_all(&self.path);
+        let _ = self.path.parent().map(fs::remove_dir);
     }
 }
 
@@ -58,19 +95,29 @@ fn of_group(work: &Path, group: &str) -> PathBuf {
     work.join(format!("spool-{}", group.replace('/', "%2F")))
 }
 
-/// Counts as `df` does, without the blocks that are reserved for root.
-fn check_room(used: u64, available: u64, bytes: u64) -> Result<(), Fault> {
-    let room = ((used + available) / 100 * FULL_PERCENT).saturating_sub(used);
+/// Returns the used and the available bytes as `df` does, without the blocks that are reserved for root.
+pub(crate) fn disk_use(disk: &StatVfs) -> (u64, u64) {
+    (disk.f_blocks.saturating_sub(disk.f_bfree) * disk.f_frsize, disk.f_bavail * disk.f_frsize)
+}
+
+/// Fails with `no_space` if these bytes would fill a disk past `full_percent`.
+pub(crate) fn check_room(disk: &StatVfs, bytes: u64, full_percent: u64) -> Result<(), Fault> {
+    let (used, available) = disk_use(disk);
+    check_bytes(used, available, bytes, full_percent)
+}
+
+fn check_bytes(used: u64, available: u64, bytes: u64, full_percent: u64) -> Result<(), Fault> {
+    let room = ((used + available) / 100 * full_percent).saturating_sub(used);
     if bytes > room {
-        return Err(no_room(bytes, room));
+        return Err(no_room(bytes, room, full_percent));
     }
     Ok(())
 }
 
-fn no_room(bytes: u64, room: u64) -> Fault {
+fn no_room(bytes: u64, room: u64, full_percent: u64) -> Fault {
     let message = format!(
         "the work files need {} more on the node's disk, which has {} until it is \
-         {FULL_PERCENT} % full",
+         {full_percent} % full",
         mebibytes(bytes),
         mebibytes(room)
     );
@@ -104,8 +151,8 @@ mod tests {
 
     #[test]
     fn only_work_that_passes_nine_tenths_of_the_disk_fails() {
-        assert_eq!(check_room(800, 200, 100), Ok(()));
-        assert_eq!(check_room(800, 200, 101).unwrap_err().code, ErrorCode::NoSpace);
-        assert_eq!(check_room(990, 10, 0), Ok(()));
+        assert_eq!(check_bytes(800, 200, 100, FULL_PERCENT), Ok(()));
+        assert_eq!(check_bytes(800, 200, 101, FULL_PERCENT).unwrap_err().code, ErrorCode::NoSpace);
+        assert_eq!(check_bytes(990, 10, 0, FULL_PERCENT), Ok(()));
     }
 }

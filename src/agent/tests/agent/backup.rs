@@ -6,6 +6,7 @@ mod extract;
 mod foreign;
 mod frequent;
 mod holes;
+mod local;
 mod maintenance;
 mod pauses;
 mod point;
@@ -91,6 +92,7 @@ impl Site {
             search_limit: Millis::secs(600),
             is_check_due: false,
             has_frequent: false,
+            local_limits: None,
         }
     }
 

@@ -53,6 +53,7 @@ pub(crate) fn backup_task(daemon: &TestDaemon, keys: &[&str]) -> BackUpTask {
         search_limit: jaco_model::Millis::secs(600),
         is_check_due: false,
         has_frequent: false,
+        local_limits: None,
     }
 }
 

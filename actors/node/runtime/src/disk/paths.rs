@@ -31,7 +31,7 @@ pub struct FileSystem {
 
 impl FileSystem {
     /// Blocks. `path` stands for the mount point.
-    pub(super) fn at(path: &Path) -> io::Result<FileSystem> {
+    pub fn at(path: &Path) -> io::Result<FileSystem> {
         let found = rustix::fs::statvfs(path)?;
         Ok(FileSystem {
             mount_point: path.display().to_string(),

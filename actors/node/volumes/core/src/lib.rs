@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `pauses` | how often backups and standbys together may pause a group, and which healthchecks it runs for that |
 //! | `frequent` | whether and when it makes the backups of `backup.every` |
+//! | `local` | the times, the budget and the expiry of local backups |
 //! | `mover`, `convergence`, `retries`, `room` | the steps of a move on its new node |
 //! | `source` | the answers of a move's old node |
 //! | `standby`, `feed_terms`, `boot_record` | whether a source may feed its standby, and for how long |
@@ -27,6 +28,7 @@ mod feed_terms;
 mod fence;
 mod frequent;
 mod freshness;
+mod local;
 mod mover;
 mod pauses;
 mod plan;
@@ -53,6 +55,11 @@ pub use frequent::{
     FrequentAttempt, FrequentTimes, due_maintenance, frequent_groups, group_to_back_up,
 };
 pub use freshness::{AgeNote, Freshness};
+pub use local::{
+    Admission, Demand, Disk, LocalAttempt, LocalPlan, LocalPlanner, LocalRecord, LocalRoom,
+    LocalStore, LocalSubject, LocalTimes, LocalWork, Stray, Upkeep, is_being_replaced, next_upkeep,
+    removal_for_room,
+};
 pub use mover::{MoveStep, Mover};
 pub use pauses::{PausePurpose, Pauses, Share, SuspendedCheck};
 pub use plan::{Work, is_backup, is_performed, next_work};

@@ -8,7 +8,8 @@
 //! | a standby | unless `standby.every` is given, or the recovery point is urgent | yes, but see [`Pauses::may_pause`] |
 //! | a frequent backup | yes | yes |
 //! | a scheduled backup | no, because a user has chosen its time | only if the last one has not waited |
-//! | a requested backup | no | no |
+//! | a nightly local backup | no, but it counts | as a scheduled one |
+//! | a requested backup, or one before new code | no | no |
 //!
 //! The daemon and the simulator take the same steps for each of them:
 //!
@@ -51,6 +52,8 @@ pub enum PausePurpose {
     FrequentBackup,
     ScheduledBackup,
     RequestedBackup,
+    NightlyBackup,
+    DeployBackup,
 }
 
 impl PausePurpose {
@@ -94,8 +97,9 @@ impl Pauses {
     /// Decides at the start of a backup whether it may pause. The error fails the backup only if that
     /// turns out to need a pause.
     pub fn admit_backup(&mut self, purpose: PausePurpose) -> Result<(), Fault> {
-        let is_admitted = purpose == PausePurpose::RequestedBackup
-            || self.may_pause(purpose, purpose == PausePurpose::ScheduledBackup);
+        use PausePurpose::{DeployBackup, NightlyBackup, RequestedBackup, ScheduledBackup};
+        let is_admitted = matches!(purpose, RequestedBackup | DeployBackup)
+            || self.may_pause(purpose, matches!(purpose, ScheduledBackup | NightlyBackup));
         match self.awaited_check() {
             Some(check) if !is_admitted => Err(awaits_check(check)),
             _ => Ok(()),
@@ -112,9 +116,12 @@ impl Pauses {
         self.budget.share(purpose, now)
     }
 
-    /// Returns true while the group has a standby or backups, whose pauses need this memory.
+    /// Returns true while the group has a standby or backups, whose pauses need this memory. A local
+    /// backup has the key of a project's group.
     pub fn is_needed(state: &State, key: &GroupKey) -> bool {
-        state.standbys.contains_key(key) || state.data_groups.contains_key(key)
+        state.standbys.contains_key(key)
+            || state.data_groups.contains_key(key)
+            || (key.is_project() && state.live_spec(&key.deployment).is_some())
     }
 }
 

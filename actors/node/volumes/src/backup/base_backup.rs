@@ -75,13 +75,14 @@ impl BaseBackup {
         *self.0.lock().await = None;
     }
 
-    /// Completes when the kept WAL has taken half of the room, as it may with a target that hangs.
-    pub(super) async fn until_wal_is_too_long(&self) -> Fault {
+    /// Completes when the kept WAL has taken half of the room, as it may with a target that hangs,
+    /// or exceeds `bytes_max`.
+    pub(super) async fn until_wal_is_too_long(&self, bytes_max: u64) -> Fault {
         loop {
             sleep(CHECK_EVERY).await;
             if let Some(Begun { session, checks, .. }) = &mut *self.0.lock().await
                 && let Ok(Ok(check)) = timeout(CHECK_EVERY, checks.next()).await
-                && check.written.saturating_sub(session.start) > check.free_bytes
+                && check.written.saturating_sub(session.start) > check.free_bytes.min(bytes_max)
             {
                 return wal_too_long();
             }
@@ -125,7 +126,7 @@ fn interrupted(obstacle: WalReceiverObstacle) -> Fault {
 }
 
 fn wal_too_long() -> Fault {
-    let message = "the WAL that PostgreSQL keeps for the backup has taken half of its disk's room";
+    let message = "the WAL that PostgreSQL keeps for the backup has outgrown its room on the disk";
     Fault::new(ErrorCode::NoSpace, message)
         .with("hint", "check the target, make room on the node, or back up at a quieter time")
 }

@@ -14,11 +14,12 @@ use std::collections::BTreeMap;
 /// The directory of the work files, beside a volume's own.
 const WORK: &str = "jaco-work";
 
-/// Mounts the parts, and a work volume if one of them has no room for work files beside it.
+/// Mounts the parts, and the work volume of `work_owner` if one of them has no room for work files beside it.
 pub(super) async fn mount(
     engine: &Engine,
     state: &State,
     group: &GroupKey,
+    work_owner: &str,
     parts: &[Found],
     mounts: &mut Mounts,
 ) -> Result<Vec<Place>, Fault> {
@@ -32,7 +33,7 @@ pub(super) async fn mount(
                 (above.join(VolumeLayout::FILES), above.join(WORK))
             }
             _ => {
-                let work = engine.ensure_work_volume(&group.to_string(), BTreeMap::new()).await;
+                let work = engine.ensure_work_volume(work_owner, BTreeMap::new()).await;
                 let work = work.map_err(engine_fault)?;
                 (found.mount(mounts), mounts.writable(AgentSource::Volume(work)))
             }

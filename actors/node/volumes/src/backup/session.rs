@@ -17,6 +17,7 @@ use jaco_state::DataGroup;
 use jaco_targets::{Patience, Store};
 use jaco_volumes_core::PausePurpose;
 use jaco_wire::agent::{Answer, Outcome, Request, Source};
+use std::sync::atomic::Ordering;
 use tokio::sync::{Mutex, watch};
 
 /// The backup that a session serves.
@@ -42,6 +43,9 @@ pub(super) struct BackupSession<'a> {
     tar: Mutex<Option<CommandOutput>>,
     base_backup: BaseBackup,
     server: QueriedServer,
+    pauses_max: u32,
+    /// For the WAL that PostgreSQL retains during a base backup.
+    wal_bytes_max: u64,
 }
 
 /// The instant that a backup shows.
@@ -70,14 +74,20 @@ impl<'a> BackupSession<'a> {
             tar: Mutex::default(),
             base_backup: BaseBackup::default(),
             server: QueriedServer::default(),
+            pauses_max: u32::MAX,
+            wal_bytes_max: u64::MAX,
         }
+    }
+
+    pub(super) fn limited(self, pauses_max: u32, wal_bytes_max: u64) -> BackupSession<'a> {
+        BackupSession { pauses_max, wal_bytes_max, ..self }
     }
 
     /// Answers the agent until its task ends.
     pub(super) async fn serve(&self, agent: Agent, store: &dyn Store) -> Result<Outcome, Fault> {
         let outcome = tokio::select! {
             outcome = agent.run(Some(store), self) => outcome,
-            fault = self.base_backup.until_wal_is_too_long() => return Err(fault),
+            fault = self.base_backup.until_wal_is_too_long(self.wal_bytes_max) => return Err(fault),
         };
         outcome.map_err(|fault| base_backup::with_advice(fault, &self.work.group.capture))
     }
@@ -99,7 +109,10 @@ impl<'a> BackupSession<'a> {
         if let Some(refusal) = &self.work.pause_refusal {
             return Err(refusal.clone());
         }
-        let SessionWork { group, parts, purpose, .. } = self.work;
+        let SessionWork { group, parts, purpose, results, .. } = self.work;
+        if results.n_pauses.load(Ordering::Relaxed) >= self.pauses_max {
+            return Err(Fault::new(ErrorCode::PauseTooLong, "the backup needs too many pauses"));
+        }
         let hold = match changed {
             Some(changed) => {
                 let server = self.server.instance()?.id;
@@ -108,6 +121,7 @@ impl<'a> BackupSession<'a> {
             }
             None => HeldWriters::hold(self.volumes, group, parts, purpose).await?,
         };
+        results.n_pauses.fetch_add(1, Ordering::Relaxed);
         let now = self.volumes.cluster.now();
         let had_writers = hold.had_writers();
         *self.point.lock().await = Point { time: now, hold: Some(hold), had_writers };

@@ -56,12 +56,23 @@ pub(super) async fn relay(
     output: mpsc::Sender<Raw>,
 ) -> Result<(), Fault> {
     let connections = &Vec::from_iter(connections.into_iter().map(Mutex::new));
+    let buffers = &Buffers::default();
+    let answer =
+        move |index: usize, frame| call(&connections[index % connections.len()], buffers, frame);
+    relay_calls(input, output, connections.len(), answer).await
+}
+
+/// Sends the replies of `answer`, which gets each request with its number, `at_once` at a time.
+pub(crate) async fn relay_calls<F: Future<Output = Result<(Reply, Bytes), Fault>> + Send>(
+    input: Items<Raw>,
+    output: mpsc::Sender<Raw>,
+    at_once: usize,
+    answer: impl Fn(usize, Result<(StoreRequest, Bytes), Fault>) -> F + Send,
+) -> Result<(), Fault> {
     let (sender, pieces) = pacing::channel();
     let calls = pieces::join(pacing::pace(pieces, output, input)).enumerate();
-    let buffers = &Buffers::default();
-    let calls =
-        calls.map(|(index, frame)| call(&connections[index % connections.len()], buffers, frame));
-    let mut replies = calls.buffered(connections.len()).boxed();
+    let calls = calls.map(move |(index, frame)| answer(index, frame));
+    let mut replies = calls.buffered(at_once).boxed();
     while let Some((reply, payload)) = replies.try_next().await? {
         let mut pieces = pieces::cut(&reply, payload);
         while let Some(piece) = pieces.try_next().await? {

@@ -52,7 +52,7 @@ async fn run_agent(
     is_trial: bool,
 ) -> Result<(), Fault> {
     let (store, repository) =
-        volumes.open_repository(&operation.target, &work.repository, false, patience).await?;
+        volumes.open_backup(&operation.target, &work.repository, &work.backup.id, patience).await?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
     // Without its revision, nothing tells which files must stay.

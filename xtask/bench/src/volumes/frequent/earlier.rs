@@ -106,6 +106,7 @@ impl Past<'_> {
             search_limit: Millis::secs(60),
             is_check_due: false,
             has_frequent: true,
+            local_limits: None,
         }
     }
 

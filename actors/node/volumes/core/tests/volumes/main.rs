@@ -8,6 +8,7 @@ mod cadence;
 mod feed_terms;
 mod frequent;
 mod freshness;
+mod local;
 mod mover;
 mod pauses;
 mod plan;

@@ -1,0 +1,265 @@
+//! [`LocalAttempt`]: the groups of one local backup, from its start until its result is recorded.
+//!
+//! An attempt has up to four rounds, each with one agent. A round that fails decides what the next one
+//! leaves out.
+
+use super::budget::{Admission, Demand, Disk, LocalRoom};
+use super::store::LocalRecord;
+use jaco_model::entity::{Backup, Coverage, GroupKey, Part};
+use jaco_model::local_backup::{LocalBackup, Omission, OmissionReason, RepositoryKey};
+use jaco_model::new_code::{DeployBackup, NewCode, NoBackup};
+use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
+use jaco_state::{DataGroup, State};
+use jaco_wire::agent::PartEstimate;
+use std::collections::BTreeMap;
+
+const ROUNDS_MAX: u32 = 4;
+const PAUSES_MAX: u32 = 4;
+
+/// In a pause, each file costs about as much as the copy of this many bytes.
+const BYTES_PER_FILE: u64 = 4_096;
+
+/// One try for a local backup of a deployment.
+#[derive(Debug)]
+pub struct LocalAttempt {
+    request: Option<u64>,
+    began_at: WallMs,
+    candidates: Vec<Candidate>,
+    omissions: Vec<Omission>,
+    /// The sizes of the parts that the repository has.
+    stored_sizes: BTreeMap<String, u64>,
+    /// True if the repository had nothing to prune at the start.
+    was_pruned: bool,
+    bytes_wanted: u64,
+    n_failed_rounds: u32,
+    n_pauses: u32,
+    has_overrun: bool,
+}
+
+#[derive(Debug)]
+struct Candidate {
+    group: DataGroup,
+    demand: Demand,
+    part_sizes: BTreeMap<String, u64>,
+}
+
+/// Returns true while an operation replaces or moves the data of a group.
+pub fn is_being_replaced(state: &State, group: &GroupKey) -> bool {
+    state.open_operation(group).is_some_and(|operation| operation.replaces_data())
+        || state.restore_locking_group(group).is_some()
+}
+
+impl LocalAttempt {
+    /// `groups` are the node's data that a local backup can have. `record` is that before the attempt.
+    pub fn new(
+        groups: Vec<DataGroup>,
+        record: &LocalRecord,
+        new_code: Option<&NewCode>,
+        now: WallMs,
+    ) -> LocalAttempt {
+        let candidate =
+            |group| Candidate { group, demand: Demand::default(), part_sizes: BTreeMap::new() };
+        let mut attempt = LocalAttempt {
+            request: new_code.map(|code| code.request),
+            began_at: now,
+            candidates: groups.into_iter().map(candidate).collect(),
+            omissions: Vec::new(),
+            stored_sizes: record.part_sizes.clone(),
+            was_pruned: !record.needs_prune,
+            bytes_wanted: 0,
+            n_failed_rounds: 0,
+            n_pauses: 0,
+            has_overrun: false,
+        };
+        let Some(NewCode { reached, .. }) = new_code else { return attempt };
+        // A deploy does not wait for a pause that will fail, unless its code can reach that data.
+        for group in attempt.groups() {
+            if group.services.iter().any(|service| record.too_slow.contains(service))
+                && !group.services.iter().any(|service| reached.contains(service))
+            {
+                attempt.leave_out(&group, Some(OmissionReason::PauseTooLong));
+            }
+        }
+        attempt
+    }
+
+    /// Returns the groups of a repository's node that a local backup can have.
+    pub fn coverable(state: &State, key: &RepositoryKey) -> Vec<DataGroup> {
+        let mut all = state.local_data(&key.deployment);
+        all.retain(|data| data.omission.is_none() && data.group.node.as_ref() == Some(&key.node));
+        all.into_iter().map(|data| data.group).collect()
+    }
+
+    /// Returns the groups that have not been left out.
+    pub fn groups(&self) -> Vec<DataGroup> {
+        self.candidates.iter().map(|candidate| candidate.group.clone()).collect()
+    }
+
+    pub fn pauses_left(&self) -> u32 {
+        PAUSES_MAX.saturating_sub(self.n_pauses)
+    }
+
+    /// Drops a group. One without a `reason` has no data to miss.
+    pub fn leave_out(&mut self, group: &DataGroup, reason: Option<OmissionReason>) {
+        self.candidates.retain(|candidate| !candidate.is(group));
+        let omission = reason.map(|reason| Omission { services: group.services.clone(), reason });
+        self.omissions.extend(omission);
+    }
+
+    /// Drops the groups whose data an operation replaces. Only a deploy has to be told, because the
+    /// next night finds them again.
+    pub fn yield_to_operations(&mut self, state: &State) {
+        for group in self.groups().iter().filter(|group| is_being_replaced(state, &group.key)) {
+            let fault = Fault::new(ErrorCode::Conflict, "its data was being restored or moved");
+            let reason = self.request.is_some().then_some(OmissionReason::Failed(fault));
+            self.leave_out(group, reason);
+        }
+    }
+
+    /// Records the sizes of a group's parts. The bytes that the repository has already cost no room.
+    pub fn measured(&mut self, group: &DataGroup, parts: &[(Part, PartEstimate)]) {
+        let Some(candidate) = self.candidates.iter_mut().find(|own| own.is(group)) else { return };
+        let mut demand = Demand::default();
+        candidate.part_sizes.clear();
+        for (part, estimate) in parts {
+            let stored = self.stored_sizes.get(&part.directory()).copied().unwrap_or(0);
+            demand.size += estimate.size;
+            demand.growth += estimate.size.saturating_sub(stored);
+            demand.spool += estimate.busy_bytes;
+            demand.files += estimate.files;
+            let PartEstimate { disk_used: used, disk_available: available, .. } = *estimate;
+            let disk = Disk { used, available, ..Disk::default() };
+            demand.overfills_volumes |= estimate.busy_bytes > disk.room();
+            candidate.part_sizes.insert(part.directory(), estimate.size);
+        }
+        candidate.demand = demand;
+    }
+
+    /// Drops the groups that do not fit.
+    pub fn admit(&mut self, room: LocalRoom) -> Admission {
+        let demands = Vec::from_iter(self.candidates.iter().map(|candidate| candidate.demand));
+        let admission = room.admit(&demands);
+        let groups = self.groups();
+        for (position, refusal) in admission.refusals.iter().enumerate() {
+            if let Some(reason) = refusal {
+                self.note_shortage(reason, demands[position].bytes());
+                self.leave_out(&groups[position], Some(reason.clone()));
+            }
+        }
+        admission
+    }
+
+    /// Decides what follows a round that has failed after `n_pauses`. The attempt goes on while it has
+    /// groups. `room` is that which is free now.
+    pub fn round_failed(&mut self, fault: &Fault, n_pauses: u32, room: LocalRoom) {
+        self.n_failed_rounds += 1;
+        self.n_pauses += n_pauses;
+        let may_go_on = self.n_failed_rounds < ROUNDS_MAX && self.pauses_left() > 0;
+        let reason = match fault.code {
+            ErrorCode::PauseTooLong => {
+                self.drop_slowest();
+                OmissionReason::PauseTooLong
+            }
+            ErrorCode::NoSpace => return self.give_up_for_room(fault, room),
+            // An operation has begun on one of the groups.
+            ErrorCode::Conflict => OmissionReason::Failed(fault.clone()),
+            // A container that starts or stops breaks a pause. The night has time for a later retry.
+            ErrorCode::BackupFailed if self.request.is_some() => {
+                OmissionReason::Failed(fault.clone())
+            }
+            _ => return self.give_up(&OmissionReason::Failed(fault.clone())),
+        };
+        if !may_go_on {
+            self.give_up(&reason);
+        }
+    }
+
+    /// Leaves all remaining groups out.
+    pub fn give_up(&mut self, reason: &OmissionReason) {
+        for group in self.groups() {
+            self.leave_out(&group, Some(reason.clone()));
+        }
+    }
+
+    /// A busy host can delay one pause, so the first that is too long is repeated if enough are left.
+    fn drop_slowest(&mut self) {
+        let is_repeated = !self.has_overrun && self.n_pauses <= 1;
+        self.has_overrun = true;
+        let cost = |own: &&Candidate| own.demand.spool + own.demand.files * BYTES_PER_FILE;
+        if !is_repeated && let Some(slowest) = self.candidates.iter().max_by_key(cost) {
+            let group = slowest.group.clone();
+            self.leave_out(&group, Some(OmissionReason::PauseTooLong));
+        }
+    }
+
+    /// The packs of the round take the room until a prune, so only a retry can store the other groups.
+    /// That one counts the largest group at its full size, because more of it has changed than has grown.
+    fn give_up_for_room(&mut self, fault: &Fault, room: LocalRoom) {
+        if let Some(largest) = self.candidates.iter().max_by_key(|own| own.demand.size) {
+            self.stored_sizes.retain(|directory, _| !largest.part_sizes.contains_key(directory));
+            let size = largest.demand.size;
+            let group = largest.group.clone();
+            let reason = room.refusal(size, size);
+            self.note_shortage(&reason, size);
+            self.leave_out(&group, Some(reason));
+        }
+        self.give_up(&OmissionReason::Failed(fault.clone()));
+    }
+
+    fn note_shortage(&mut self, reason: &OmissionReason, bytes: u64) {
+        let is_smallest = self.bytes_wanted == 0 || bytes < self.bytes_wanted;
+        if matches!(reason, OmissionReason::OverBudget { .. }) && is_smallest {
+            self.bytes_wanted = bytes;
+        }
+    }
+
+    /// Records the end of the attempt, and returns its result for a deploy.
+    pub fn finish(self, record: &mut LocalRecord, coverage: Option<Coverage>) -> DeployBackup {
+        let has_failed = |omission: &Omission| matches!(omission.reason, OmissionReason::Failed(_));
+        if !self.omissions.iter().any(has_failed) && self.bytes_wanted == 0 {
+            record.failures = 0;
+        }
+        if self.request.is_none() {
+            record.too_slow = self.slow_services().cloned().collect();
+        }
+        record.needs_prune = !self.was_pruned || self.n_failed_rounds > 0;
+        record.bytes_wanted = self.bytes_wanted;
+        record.repository.attempted_at = self.began_at;
+        record.repository.size = record.bytes;
+        record.repository.omissions.clone_from(&self.omissions);
+        let Some(Coverage { newest, until, .. }) = coverage else {
+            record.part_sizes = self.stored_sizes;
+            return DeployBackup::Missing(without_backup(self.omissions));
+        };
+        record.part_sizes = self.candidates.into_iter().flat_map(|own| own.part_sizes).collect();
+        let backups = &mut record.repository.backups;
+        // A restarted daemon repeats a deploy backup that it has not reported.
+        backups.retain(|own| self.request.is_none() || own.request != self.request);
+        let id = newest.id.clone();
+        let backup = Backup { time: until, ..newest };
+        backups.push(LocalBackup { backup, request: self.request });
+        DeployBackup::Stored { id, time: until, omissions: self.omissions }
+    }
+
+    fn slow_services(&self) -> impl Iterator<Item = &ServiceName> {
+        let is_slow = |omission: &&Omission| omission.reason == OmissionReason::PauseTooLong;
+        self.omissions.iter().filter(is_slow).flat_map(|omission| &omission.services)
+    }
+}
+
+impl Candidate {
+    /// The subgroups of a project's group share its key.
+    fn is(&self, group: &DataGroup) -> bool {
+        self.group.key == group.key && self.group.services == group.services
+    }
+}
+
+fn without_backup(omissions: Vec<Omission>) -> NoBackup {
+    if let Some(Omission { reason, .. }) = omissions.first()
+        && let OmissionReason::Failed(fault) = reason
+        && omissions.iter().all(|omission| omission.reason == *reason)
+    {
+        return NoBackup::Failed(fault.clone());
+    }
+    NoBackup::Omitted(omissions)
+}
