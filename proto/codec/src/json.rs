@@ -1,6 +1,6 @@
 //! The JSON of the values that the state stores or hashes.
 
-use jaco_model::{command, entity};
+use jaco_model::{command, entity, local_backup};
 
 /// A type whose encoder and decoder are compiled with this implementation, not with their callers.
 pub trait Json: Sized {
@@ -76,4 +76,5 @@ impl_json!(
     entity::Tombstone,
     entity::Volume,
     entity::VolumeCopy,
+    local_backup::LocalRepository,
 );

@@ -356,10 +356,7 @@ impl Command {
     /// Returns the rules that apply to the command before its handler runs.
     pub fn describe(&self) -> Description<'_> {
         match self {
-            Command::Apply(apply) if has_private_port(&apply.spec) => {
-                user("apply").since(level::PRIVATE_PORTS, "a private port")
-            }
-            Command::Apply(_) => user("apply"),
+            Command::Apply(apply) => user("apply").needing(apply.feature()),
             Command::Rollback(_) => user("rollback"),
             Command::Delete { .. } => user("delete"),
             Command::EraseLogs { .. } => user("erase_logs"),
@@ -548,6 +545,24 @@ pub struct ApplyDeployment {
     /// Upgrade this data first, and make the revision only with its switch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<crate::entity::DataUpgrade>,
+    /// Let new code start without a local backup before it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_backup: bool,
+}
+
+impl ApplyDeployment {
+    fn feature(&self) -> Option<level::Feature> {
+        let (level, name) = if has_private_port(&self.spec) {
+            (level::PRIVATE_PORTS, "a private port")
+        } else if !self.spec.without_local_backup.is_empty() {
+            (level::LOCAL_BACKUPS, "`backup: false`")
+        } else if self.no_backup {
+            (level::LOCAL_BACKUPS, "`--no-backup`")
+        } else {
+            return None;
+        };
+        Some(level::Feature { level, name })
+    }
 }
 
 /// Payload of [`Command::Rollback`].

@@ -76,6 +76,10 @@ pub const LEADER_LOSS_EVENTS: u32 = 10;
 /// The state stores descriptions as typed values, and its hash has the words of no stored fault.
 pub const STORED_CODES: u32 = 10;
 
+/// Nodes take local backups, and new code waits for them. Enables [`crate::local_backup`] and
+/// [`crate::new_code`].
+pub const LOCAL_BACKUPS: u32 = 10;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 7] = [
     ((0, 1, 0), 1),

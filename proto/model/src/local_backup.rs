@@ -87,6 +87,8 @@ pub enum OmissionReason {
     PerReplica,
     External,
     OutsideProject,
+    /// It is the project's directory, or one with its source code. A restore must never replace that.
+    SourceCode,
     Hooks,
     /// Its `capture` has this name, and allows no plain pause.
     Capture(String),
@@ -104,8 +106,8 @@ impl OmissionReason {
     /// Returns true if `rollback --restore-data` may leave such data as it is. It is none of the site's
     /// lasting data, or the user has said that it needs no backup.
     pub fn is_harmless(&self) -> bool {
-        use OmissionReason::{Disposable, Global, TurnedOff};
-        matches!(self, TurnedOff | Global | Disposable)
+        use OmissionReason::{Disposable, Global, SourceCode, TurnedOff};
+        matches!(self, TurnedOff | Global | Disposable | SourceCode)
     }
 }
 
@@ -120,6 +122,9 @@ impl fmt::Display for OmissionReason {
             OmissionReason::External => f.write_str("it has an external volume"),
             OmissionReason::OutsideProject => {
                 f.write_str("it writes to a host directory outside the project")
+            }
+            OmissionReason::SourceCode => {
+                f.write_str("it mounts the project's own files, which no restore may replace")
             }
             OmissionReason::Hooks => f.write_str("its backups need hooks"),
             OmissionReason::Capture(name) => write!(f, "it has `capture: {name}`"),

@@ -1,7 +1,7 @@
 //! The record of a revision that brings new code, and of the backups before that first runs (ADR 0135).
 
 use crate::local_backup::Omission;
-use crate::{Fault, Millis, NodeId, Revision, ServiceName, WallMs};
+use crate::{ErrorCode, Fault, Millis, NodeId, Revision, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,12 +27,27 @@ pub struct NewCode {
     pub omissions: Vec<Omission>,
     /// A node has created a container for one of `services`.
     pub has_run: bool,
+    /// The time from which a replica or run has waited for nothing but the backups. It is stored so
+    /// that a new leader does not begin the wait again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaited_since: Option<WallMs>,
 }
 
 impl NewCode {
     /// Returns true while no container of [`NewCode::services`] may be created.
     pub fn awaits_backups(&self) -> bool {
         self.backups.values().any(|backup| *backup == DeployBackup::Pending)
+    }
+
+    /// Returns true if no node was asked for a backup, because of `--no-backup` or for lack of data.
+    pub fn is_skipped(&self) -> bool {
+        self.backups.values().all(|backup| *backup == DeployBackup::Missing(NoBackup::Skipped))
+    }
+
+    /// Builds the reason why a replica or run waits.
+    pub fn waiting_reason() -> Fault {
+        let message = "waits until the data is backed up, before new code runs on it";
+        Fault::new(ErrorCode::VolumeWaiting, message).awaiting_deploy_backup()
     }
 }
 
@@ -62,6 +77,10 @@ pub enum NoBackup {
     NodeLost,
     /// A later revision has come first.
     Superseded,
+    /// A deletion, a rescue of the cluster or a switch to other data has come first.
+    Interrupted,
+    /// A container that an earlier revision had released has started meanwhile.
+    CodeHasRun,
     /// The node has left all data out.
     Omitted(Vec<Omission>),
     Failed(Fault),
@@ -75,6 +94,8 @@ impl fmt::Display for NoBackup {
             NoBackup::TooSlow => write!(f, "it was not stored within {BACKUP_WAIT_MAX}"),
             NoBackup::NodeLost => f.write_str("its host was down"),
             NoBackup::Superseded => f.write_str("a later revision came first"),
+            NoBackup::Interrupted => f.write_str("other work on the data came first"),
+            NoBackup::CodeHasRun => f.write_str("the new code had started already"),
             NoBackup::Omitted(omissions) => match omissions.first() {
                 Some(omission) => omission.reason.fmt(f),
                 None => f.write_str("its host had no data yet"),

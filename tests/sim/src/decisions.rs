@@ -47,7 +47,9 @@ fn decide_apply(world: &World, facts: Facts, wish: ApplyDeployment) -> Result<Co
     };
     let decision = gather(world, facts, |facts| decide(&request, facts))?;
     decision.objections.check()?;
-    Ok(Command::Apply(Box::new(decision.command)))
+    // No simulated node takes local backups.
+    let no_backup = world.plan.level >= jaco_model::level::LOCAL_BACKUPS;
+    Ok(Command::Apply(Box::new(ApplyDeployment { no_backup, ..decision.command })))
 }
 
 fn decide_rollback(world: &World, facts: Facts, wish: &Rollback) -> Result<Command, Fault> {

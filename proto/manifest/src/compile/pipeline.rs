@@ -109,6 +109,7 @@ pub(crate) fn compile_documents(
         secrets: secrets.used,
         disabled: BTreeMap::new(),
         project_data: None,
+        without_local_backup: BTreeSet::new(),
         name,
     };
     database_ports::restrict(cx, &input.cluster, &services, &mut spec);

@@ -9,6 +9,7 @@ mod edge_cases;
 mod followed_images;
 mod golden;
 mod jobs;
+mod local_backups;
 mod mounts;
 mod mutations;
 mod notices;

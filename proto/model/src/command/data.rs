@@ -6,8 +6,12 @@ use crate::entity::{
     MoveEstimate, MoveOptions, Part, Replay, RestoreOptions, Role,
 };
 use crate::level::{self, Feature};
+use crate::local_backup::{LOCAL_TARGET, LocalRepository, RepositoryKey};
+use crate::new_code::DeployBackup;
 use crate::{DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
+
+const LOCAL_BACKUP: Feature = Feature { level: level::LOCAL_BACKUPS, name: "a local backup" };
 
 /// A user's change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +58,7 @@ impl DataChange {
                 let name = "a restore that leaves out a backup's later commits";
                 Some(Feature { level: level::REPLAY_OF_OWN_WAL, name })
             }
+            DataChange::Restore(restore) if restore.target == LOCAL_TARGET => Some(LOCAL_BACKUP),
             _ => None,
         }
     }
@@ -120,6 +125,8 @@ pub enum DataStep {
     Finish { operation: u64 },
     /// Places, replaces or promotes a standby.
     Standby { group: GroupKey, step: StandbyStep },
+    /// Lets new code start without the backups of this request that are still pending.
+    EndBackupWait { deployment: DeploymentName, request: u64 },
 }
 
 /// A node's report about its own operations and copies.
@@ -241,6 +248,19 @@ pub enum DataReport {
         target: String,
         progress: FrequentBackups,
     },
+    /// Replaces the state's copy of the node's record, except for its `is_erased`.
+    LocalRepository(Box<LocalRepository>),
+    /// The node has removed a repository. `is_for_space` is true if its disk was too full to keep it.
+    LocalRepositoryGone {
+        key: RepositoryKey,
+        is_for_space: bool,
+    },
+    /// The end of the node's backup before new code. It counts only while that is pending.
+    DeployBackup {
+        deployment: DeploymentName,
+        request: u64,
+        outcome: DeployBackup,
+    },
 }
 
 /// The steps of a move, in their order.
@@ -265,6 +285,9 @@ impl DataReport {
                 step: StandbyReport::Cloned { .. } | StandbyReport::NotCloned { .. },
                 ..
             } => Some(Feature { level: level::UNCLEAN_BOOTS, name: "the clone of a standby" }),
+            DataReport::LocalRepository(_)
+            | DataReport::LocalRepositoryGone { .. }
+            | DataReport::DeployBackup { .. } => Some(LOCAL_BACKUP),
             _ => None,
         }
     }

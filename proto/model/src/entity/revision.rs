@@ -2,6 +2,8 @@
 
 use crate::data::{DataSource, GroupIndex, ImageLayout, MountTable};
 use crate::indexed::Derived;
+use crate::local_backup::Incarnation;
+use crate::new_code::NewCode;
 use crate::spec::{DeploymentSpec, ServiceSpec, UpdateOrder};
 use crate::{
     DeploymentName, Fault, Identity, Millis, NodeId, ReplicaId, Revision, ServiceName, WallMs,
@@ -55,6 +57,8 @@ pub struct Deployment {
     /// feature level 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_applied_at: Option<WallMs>,
+    #[serde(default, skip_serializing_if = "Incarnation::is_default")]
+    pub incarnation: Incarnation,
 }
 
 /// A node on which a replica has left anonymous volumes, by its removal or by its placement.
@@ -165,6 +169,9 @@ pub struct RevisionRecord {
     /// The git commit that has its files, if a follow has applied or compared them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
+    /// Set if it changes an image or runs a job in a deployment with data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_code: Option<NewCode>,
     /// Follows from `spec` and `with_anonymous_volumes`. Change those only in a clone of the record.
     #[serde(skip)]
     pub group_index: Derived<GroupIndex>,

@@ -22,6 +22,8 @@ marks! {
     "reason" = "damaged": with_damaged_file, has_damaged_file;
     /// The age of a standby is not known until its next refresh.
     "reason" = "unknown_age": with_unknown_age, has_unknown_age;
+    /// New code waits for the backups before it.
+    "reason" = "deploy_backup": awaiting_deploy_backup, awaits_deploy_backup;
     /// The full disk is that of the node which receives a copy.
     "side" = "receiving": on_receiving_node, is_on_receiving_node;
 }

@@ -43,6 +43,9 @@ pub struct DeploymentSpec {
     /// The standby and the backup of the whole project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project_data: Option<Box<ProjectData>>,
+    /// The services that have `backup: false`, by their own key or by the project's.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub without_local_backup: BTreeSet<ServiceName>,
 }
 
 impl DeploymentSpec {

@@ -6,6 +6,7 @@ pub(crate) mod claim;
 pub(crate) mod copies;
 pub(crate) mod directories;
 pub(crate) mod foreign_paths;
+pub(crate) mod local_backups;
 pub(crate) mod missing_volume;
 pub(crate) mod standby;
 pub(crate) mod takeover;

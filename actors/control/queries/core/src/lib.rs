@@ -37,6 +37,7 @@ pub use data::claim::{Access, Claim, Overlap};
 pub use data::copies::{nodes_with_data, replaced_set, repositories_of};
 pub use data::directories::{DirectoryHolder, directory_holders};
 pub use data::foreign_paths::{ForeignPath, PathOwner, directory_targets, foreign_paths};
+pub use data::local_backups::{is_local_backup_read, needed_local_backups};
 pub use data::missing_volume::{expects_data, missing_volume_fault, missing_volume_fault_of};
 pub use data::standby::{
     awaited_promotion, is_group_rolling_out, is_standby_suspended, may_refresh,

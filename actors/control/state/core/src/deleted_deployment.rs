@@ -9,6 +9,7 @@ use jaco_codec::impl_json;
 use jaco_model::data::{DataSource, DataUse, Storage, declared_data};
 use jaco_model::database::Database;
 use jaco_model::entity::{Deployment, ImagePin, RetiredService, RevisionRecord, Role, Volume};
+use jaco_model::local_backup::Incarnation;
 use jaco_model::{DeploymentName, ServiceName, WallMs, level};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -25,6 +26,9 @@ pub struct DeletedDeployment {
     pub database_images: BTreeMap<ServiceName, ImagePin>,
     /// It has written to a host path or an external volume, whose removal JACO would not notice.
     pub has_outside_data: bool,
+    /// The next apply goes on with it, and so with the local backups.
+    #[serde(default, skip_serializing_if = "Incarnation::is_default")]
+    pub incarnation: Incarnation,
 }
 
 impl Entity for DeletedDeployment {
@@ -56,6 +60,7 @@ impl State {
             retired: deployment.retired.clone(),
             database_images,
             has_outside_data: writes_outside(current),
+            incarnation: deployment.incarnation,
         })
     }
 

@@ -25,6 +25,7 @@ use jaco_model::entity::{
     StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::error::Facts;
+use jaco_model::local_backup::{LocalRepository, RepositoryKey};
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId, TokenId,
 };
@@ -134,6 +135,8 @@ entities! {
         log_erasures[DeploymentName] = |erasure| erasure.deployment.clone();
     DeletedDeployment: 61, "deleted_deployments", 8,
         deleted_deployments[DeploymentName] = |deleted| deleted.name.clone();
+    LocalRepository: 62, "local_repositories", 8,
+        local_repositories[RepositoryKey] = |repository| repository.key.clone();
 }
 
 impl Entity for ScopeRecord {}
@@ -146,6 +149,9 @@ impl Entity for RevisionRecord {
 
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.applied_at);
+        if let Some(new_code) = &mut self.new_code {
+            new_code.awaited_since.iter_mut().for_each(&mut *visit);
+        }
         self.file_times.values_mut().for_each(visit);
     }
 }

@@ -53,6 +53,7 @@ pub use rules::data::data_group::DataGroup;
 pub use rules::data::data_lease::NoLease;
 pub use rules::data::data_operation::{RestoreLock, arguments_for, command_for};
 pub use rules::data::inventory::MountedData;
+pub use rules::data::local_data::LocalData;
 pub use rules::data::location::{self, LostData};
 pub use rules::data::moves::MoveWait;
 pub use rules::data::ownership;

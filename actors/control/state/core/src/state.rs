@@ -17,6 +17,7 @@ use jaco_model::entity::{
     RevisionRecord, Rollout, Run, ScheduleKey, ScheduleRecord, Scope, ScopeRecord, SecretSetting,
     Slot, SlotAddress, Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
+use jaco_model::local_backup::{LocalRepository, RepositoryKey};
 use jaco_model::spec::{DeploymentSpec, EntrySettings, ServiceMode, ServiceSpec};
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId,
@@ -131,6 +132,8 @@ pub struct State {
     pub log_erasures: OrdMap<DeploymentName, Arc<LogErasure>>,
     /// The deployments that were deleted without their volumes, while something of them is left.
     pub deleted_deployments: OrdMap<DeploymentName, Arc<DeletedDeployment>>,
+    /// The nodes' records of their local backups, also of earlier incarnations of a deployment.
+    pub local_repositories: OrdMap<RepositoryKey, Arc<LocalRepository>>,
     /// Index: runs by service, oldest first.
     pub(crate) runs_by_service: OrdMap<ServiceKey, OrdSet<(u64, RunId)>>,
     /// Index: the runs that have not ended, oldest first.

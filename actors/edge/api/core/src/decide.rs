@@ -157,5 +157,6 @@ fn command(request: &Request, spec: DeploymentSpec, pins: &Pins) -> ApplyDeploym
         restores: Vec::new(),
         followed: None,
         upgrade: None,
+        no_backup: false,
     }
 }

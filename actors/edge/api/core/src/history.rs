@@ -48,6 +48,11 @@ fn project_changes(before: &DeploymentSpec, after: &DeploymentSpec) -> Vec<Strin
     let mut changes = Vec::new();
     changes.extend(key_change("standby", old.standby.as_ref(), new.standby.as_ref()));
     changes.extend(key_change("backup", old.backup.as_ref(), new.backup.as_ref()));
+    let toggled = before.without_local_backup.symmetric_difference(&after.without_local_backup);
+    for name in toggled.filter(|name| after.services.contains_key(*name)) {
+        let verb = if after.without_local_backup.contains(name) { "turn off" } else { "turn on" };
+        changes.push(format!("{verb} the local backups of {name}"));
+    }
     if before.project_data.is_none() || after.project_data.is_none() {
         return changes;
     }

@@ -143,6 +143,15 @@ pub(crate) fn nightly(name: &str) -> String {
     format!("{} {} * * *", minutes % 60, 2 + minutes / 60)
 }
 
+/// Returns the place of `backup: false`, which turns off the local backups and no others.
+pub(crate) fn decode_off(fields: &Fields<'_>) -> Option<Location> {
+    fields.get("backup").filter(is_off).map(|item| item.location)
+}
+
+fn is_off(item: &Item<'_>) -> bool {
+    item.node.text().and_then(crate::yaml::boolean) == Some(false)
+}
+
 /// Decodes the `backup` of a service. It may lack `to`, which the project can give.
 pub(crate) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Spanned<Backup>> {
     let item = service.get("backup")?;
@@ -172,8 +181,12 @@ pub(crate) fn decode_of_project(cx: &mut Context, top: &Fields<'_>) -> Option<Sp
 }
 
 fn map<'n>(cx: &mut Context, item: &Item<'n>, schema: &Schema) -> Option<Fields<'n>> {
+    if is_off(item) {
+        return None;
+    }
     if !item.is_map() {
-        let message = format!("expected a map such as {{to: offsite}}, got {}", item.node.kind());
+        let kind = item.node.kind();
+        let message = format!("expected a map such as {{to: offsite}}, or false, got {kind}");
         return cx.reject(&item.location, Reason::Type, message);
     }
     Some(item.map(cx, schema))

@@ -35,6 +35,8 @@ pub(crate) use shared_volumes::unspecified_volumes;
 pub(crate) struct ProjectKeys {
     standby: Option<Spanned<StandbySpec>>,
     backup: Option<Spanned<Backup>>,
+    /// `backup: false`, which makes no group.
+    is_backup_off: bool,
 }
 
 impl ProjectKeys {
@@ -42,6 +44,7 @@ impl ProjectKeys {
         ProjectKeys {
             standby: standby::decode(cx, top),
             backup: backup::decode_of_project(cx, top),
+            is_backup_off: backup::decode_off(top).is_some(),
         }
     }
 
@@ -50,6 +53,7 @@ impl ProjectKeys {
         ProjectKeys {
             standby: self.standby.or(lower.standby),
             backup: self.backup.or(lower.backup),
+            is_backup_off: self.is_backup_off || lower.is_backup_off,
         }
     }
 
@@ -74,6 +78,7 @@ pub(crate) fn resolve(
     services: &Services<'_>,
 ) {
     shared_volumes::keep(input, spec);
+    spec.without_local_backup = without_local_backup(cx, keys, services);
     if keys.is_empty() {
         for location in services.iter().filter_map(|draft| draft.options.separate.as_ref()) {
             cx.warn(location, "ignored: the project has no top-level standby or backup");
@@ -95,6 +100,29 @@ pub(crate) fn resolve(
     spec.project_data = Some(Box::new(ProjectData { standby, backup, separate, kept_out }));
     shared_patterns::hand_over(cx, spec, &members);
     frequent_checks::check(cx, spec, project.map(|backup| &backup.value), services);
+}
+
+/// Returns the services with `backup: false`, and warns of those that the project's target still gets.
+fn without_local_backup(
+    cx: &mut Context,
+    keys: &ProjectKeys,
+    services: &Services<'_>,
+) -> BTreeSet<ServiceName> {
+    let mut turned_off = BTreeSet::new();
+    for draft in services.iter() {
+        if let Some(location) = &draft.options.backup_off
+            && keys.backup.is_some()
+            && draft.options.separate.is_none()
+        {
+            let message = "turns off only the local backups; data: separate keeps the service out \
+                           of the project's backup";
+            cx.warn(location, message);
+        }
+        if keys.is_backup_off || draft.options.backup_off.is_some() {
+            turned_off.insert(draft.name.clone());
+        }
+    }
+    turned_off
 }
 
 /// The effect of the project's keys on its services.

@@ -82,6 +82,8 @@ pub(crate) struct Options {
     pub(crate) job: Option<Spanned<job::Job>>,
     pub(crate) capture: capture::CaptureKeys,
     pub(crate) backup: Option<Spanned<backup::Backup>>,
+    /// The place of `backup: false`.
+    pub(crate) backup_off: Option<Location>,
     pub(crate) standby: Option<Spanned<StandbySpec>>,
     /// The place of `data: separate`.
     pub(crate) separate: Option<Location>,
@@ -111,6 +113,7 @@ impl Options {
             job: self.job.or(lower.job),
             capture: self.capture.or(lower.capture),
             backup: self.backup.or(lower.backup),
+            backup_off: self.backup_off.or(lower.backup_off),
             standby: self.standby.or(lower.standby),
             separate: self.separate.or(lower.separate),
             follow_image: self.follow_image.or(lower.follow_image),
@@ -152,6 +155,7 @@ pub(crate) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Options {
         job: job::decode(cx, fields),
         capture: capture::decode(cx, fields),
         backup: backup::decode(cx, fields),
+        backup_off: backup::decode_off(fields),
         standby: standby::decode(cx, fields),
         separate: project_data::decode_separate(cx, fields),
         follow_image: follow_image::decode(cx, fields),

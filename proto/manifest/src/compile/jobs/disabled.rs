@@ -65,6 +65,7 @@ fn reduce_to_run(draft: &mut Draft, spec: &DeploymentSpec) {
     draft.routes.clear();
     draft.options.schedules = Default::default();
     (draft.options.capture, draft.options.backup) = Default::default();
+    draft.options.backup_off = None;
     draft.options.standby = None;
     draft.options.separate = None;
     draft.options.follow_image = None;

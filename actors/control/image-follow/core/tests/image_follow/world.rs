@@ -3,10 +3,11 @@
 use jaco_fixtures::{self as fixtures, data};
 use jaco_image_follow_core::{Effect, FoundTag, ImageFollowCore, Input, TagLookup};
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
-use jaco_model::command::{Command, DataChange};
+use jaco_model::command::{Command, DataChange, DataReport};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::{AuditEvent, AuditType, Desired, Follow, Instance, InstanceState};
 use jaco_model::event::Event;
+use jaco_model::new_code::DeployBackup;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
 use jaco_scheduler::{Dirty, Scheduler};
@@ -88,6 +89,7 @@ impl World {
         let token = self.state.tokens.values().find(|token| token.identity.as_str() == identity);
         envelope.token = token.map(|token| token.id());
         let applied = jaco_state::apply(&mut self.state, index, &envelope);
+        store_deploy_backups(&mut self.state);
         for event in &applied.events {
             if let Event::Audited(entry) = event {
                 self.note_audited(entry);
@@ -245,4 +247,21 @@ fn image_in<'a>(digest: &'a str, arch: &str) -> &'a str {
 fn with_layout(digest: String) -> (String, ImageLayout) {
     let volumes = digest.split('+').skip(1).map(str::to_owned).collect();
     (digest, ImageLayout { volumes, ..ImageLayout::default() })
+}
+
+/// Plays nodes whose backups before new code take no time.
+fn store_deploy_backups(state: &mut State) {
+    let before = state.clone();
+    let time = before.cluster_time();
+    for node in before.nodes.keys() {
+        for (name, code) in before.pending_deploy_backups(node) {
+            let outcome = DeployBackup::Stored { id: String::new(), time, omissions: Vec::new() };
+            let deployment = name.clone();
+            let report = DataReport::DeployBackup { deployment, request: code.request, outcome };
+            let command = fixtures::data::report(node, report);
+            let index = state.applied_index + 1;
+            let envelope = fixtures::envelope(index.into(), time.0, "system", command);
+            jaco_state::apply(state, index, &envelope);
+        }
+    }
 }

@@ -5,12 +5,14 @@
 //!
 //! Tested by `tests/testdata/30_data_owner.txt`.
 
+use crate::data::deploy_backups;
 use crate::pass::decisions::Decisions;
 use crate::pass::revisit::Revisit;
 use crate::pass::service::Service;
 use jaco_model::ErrorCode;
 use jaco_model::data::{DataUse, Declaration, declared_data};
 use jaco_model::entity::{Desired, Instance, InstanceStatus, Replica, RolloutState};
+use jaco_model::new_code::NewCode;
 use jaco_model::spec::ServiceSpec;
 use jaco_state::State;
 use jaco_state::ownership::DataUser;
@@ -36,8 +38,14 @@ pub(crate) fn release_data(
     let active = state.instances.values().filter(|instance| instance.desired == Desired::Run);
     let awaited: BTreeSet<&str> =
         active.filter_map(|instance| awaited_writer(&instance.status)).collect();
+    let awaits_backups = deploy_backups::hold_back(service);
     for slot in &mut service.slots {
-        if slot.outdated.iter().any(|old| awaited.contains(old.id.to_string().as_str())) {
+        if !slot.outdated.iter().any(|old| awaited.contains(old.id.to_string().as_str())) {
+            continue;
+        }
+        if awaits_backups {
+            slot.waiting_reason = Some(NewCode::waiting_reason());
+        } else {
             slot.retire_outdated(state, decisions);
         }
     }

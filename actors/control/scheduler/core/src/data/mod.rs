@@ -4,6 +4,7 @@ pub(crate) mod backups;
 pub(crate) mod data_handover;
 mod data_leases;
 pub(crate) mod data_ties;
+pub(crate) mod deploy_backups;
 pub(crate) mod linked_groups;
 pub(crate) mod lost_data;
 pub(crate) mod move_room;

@@ -6,7 +6,7 @@
 //!   not started.
 
 use crate::cluster::{broken_paths, displaced};
-use crate::data::written_files;
+use crate::data::{deploy_backups, written_files};
 use crate::deploy::rollout_health::{ReplicaHealth, may_be_migrating};
 use crate::deploy::rollout_steps::max_unavailable;
 use crate::pass::decisions::Decisions;
@@ -68,6 +68,10 @@ fn pick_retired(
     let slot = &service.slots[index];
     if slot.outdated.iter().any(|old| written_files::is_left_behind(state, service, old, new)) {
         return Retire::New;
+    }
+    // The backups need the old container, and the new one cannot take over before them.
+    if deploy_backups::hold_back(service) && !matches!(slot.health, ReplicaHealth::Failed(_)) {
+        return Retire::Neither;
     }
     // The old instance serves no traffic, so there is no reason to keep it.
     if !slot.old_is_ready() {

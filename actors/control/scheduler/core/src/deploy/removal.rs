@@ -4,7 +4,7 @@
 //! A running job may end first, unless its deployment is deleted.
 
 use crate::cluster::leftovers;
-use crate::data::data_handover;
+use crate::data::{data_handover, deploy_backups};
 use crate::deploy::{dependencies, scale};
 use crate::jobs::runs;
 use crate::pass::decisions::Decisions;
@@ -55,6 +55,9 @@ pub(crate) fn remove_services(
     let name = &deployment.name;
     let mut gone = state.services_with_replicas(name);
     gone.retain(|service| !record.spec.services.contains_key(service));
+    if deploy_backups::delay_removal(state, record, &gone, decisions) {
+        return;
+    }
     for service in &gone {
         if has_dependent(state, name, service, &gone, |other| last_spec(state, name, other)) {
             revisit.mark_unsettled();

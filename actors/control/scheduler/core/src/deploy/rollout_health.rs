@@ -224,7 +224,9 @@ fn is_starting(state: &State, instance: &Instance) -> bool {
     let status = &instance.status;
     // A check that fails before the start limit may still pass.
     let may_start = status.fault.as_ref().is_none_or(|fault| {
-        fault.code == ErrorCode::Unhealthy && status.restarts == 0 || fault.code == ErrorCode::InUse
+        fault.code == ErrorCode::Unhealthy && status.restarts == 0
+            || fault.code == ErrorCode::InUse
+            || fault.awaits_deploy_backup()
     });
     matches!(Phase::of(status), Phase::Preparing | Phase::Starting)
         && may_start

@@ -37,7 +37,12 @@ pub(crate) fn evaluate_slots(
             continue;
         }
         // An instance that is not allowed to start yet must not run into its timeouts.
-        if is_staged(state, slot, instance) || awaited_writer(&instance.status).is_some() {
+        let awaits_backups =
+            instance.status.fault.as_ref().is_some_and(Fault::awaits_deploy_backup);
+        if is_staged(state, slot, instance)
+            || awaited_writer(&instance.status).is_some()
+            || awaits_backups
+        {
             slot.health = ReplicaHealth::Waiting { until: None };
             continue;
         }

@@ -18,6 +18,7 @@ mod placement;
 mod replicas;
 
 use crate::cluster::node_status::cancels;
+use crate::data::deploy_backups;
 use crate::pass::decisions::{Decisions, Rollouts};
 use crate::pass::placer::Placer;
 use crate::pass::revisit::Revisit;
@@ -196,7 +197,11 @@ fn passed_deadline(
         Some(returned) if returned > began => returned.0.saturating_add(REPORT_TIME.0),
         Some(_) | None => 0,
     };
-    let due = |time: WallMs, after: Millis| WallMs(time.0.saturating_add(after.0).max(reported_by));
+    let delay = match run.started_at {
+        Some(_) => Millis(0),
+        None => deploy_backups::possible_delay(state, instance),
+    };
+    let due = |time: WallMs, after: Millis| time.after(after).after(delay).max(WallMs(reported_by));
     if let Some(start_by) = starting_deadline(state, run)
         && !revisit.wait_until_cluster_time(due(start_by, Millis(1)))
     {

@@ -5,6 +5,7 @@
 
 use crate::cluster::evictions;
 use crate::cluster::node_status::is_drained_by_force;
+use crate::data::deploy_backups;
 use crate::deploy::rollout_steps::{free_steps, is_in_flight, max_unavailable, will_be_filled};
 use crate::deploy::siblings;
 use crate::pass::decisions::{Decisions, Rollouts};
@@ -15,6 +16,7 @@ use crate::pass::slot_view::SlotView;
 use crate::pass::snapshot::Snapshot;
 use crate::pass::waiting_reasons;
 use crate::placement::capacity::NodeIndex;
+use jaco_model::new_code::NewCode;
 use jaco_model::spec::{UpdateOrder, UpdatePolicy};
 use jaco_model::{Fault, NodeId};
 use jaco_state::{ServiceKey, State};
@@ -124,15 +126,18 @@ impl<'a> Replacer<'a> {
             Err(fault) => return Err(Postponed(Some(fault))),
         };
         let is_serving = service.job.is_none() && service.slots[index].is_ready();
+        let staged_on = node.filter(|node| {
+            is_serving && may_stage(service, index, &placer.cluster().nodes()[*node].node.id)
+        });
+        if staged_on.is_none() {
+            check_backups_ended(state, service, &service.slots[index])?;
+        }
         if is_serving {
             self.check_siblings(decisions.rollouts(), service, policy)?;
             take_from_budget(service, index, policy)?;
         }
         self.stopping.insert(service.key.clone());
-        if is_serving
-            && let Some(node) = node
-            && may_stage(service, index, &placer.cluster().nodes()[node].node.id)
-        {
+        if let Some(node) = staged_on {
             placer.place(service, index, node, decisions);
         } else {
             let slot = &mut service.slots[index];
@@ -224,6 +229,19 @@ fn check_fallback(
     if policy.parallelism != 0 && service.count_slots(is_in_flight) >= policy.parallelism {
         // A new leader monitors recent instances again, which does not end another wait.
         return Err(Postponed(slot.stored_reason()));
+    }
+    Ok(())
+}
+
+/// Postpones a stop whose successor would wait for the backups before new code. A job's old instance is
+/// not at work, and has to go before the new image can travel.
+fn check_backups_ended(
+    state: &State,
+    service: &Service<'_>,
+    slot: &SlotView<'_>,
+) -> Result<(), Postponed> {
+    if deploy_backups::hold_back(service) && service.job.is_none() && !must_stop(state, slot) {
+        return Err(Postponed(Some(NewCode::waiting_reason())));
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 //! This file decides nothing itself. It hands each rule the parts of the pass that the rule needs.
 
 use crate::cluster::{broken_paths, crash_loop, even_spread, evictions, node_loss};
-use crate::data::{data_handover, lost_data, moves, restores, standbys};
+use crate::data::{data_handover, deploy_backups, lost_data, moves, restores, standbys};
 use crate::deploy::rollout::{self, RolloutDraft};
 use crate::deploy::{
     dependencies, fill_slots, handover, removal, rollout_monitor, rollout_steps, scale, stop,
@@ -72,10 +72,12 @@ impl<'p, 'a> Visit<'p, 'a> {
             let rollouts = self.decisions.rollouts();
             let mut service = Service::from_state(state, rollouts, deployment, record, spec);
             self.reconcile_service(&mut service);
+            deploy_backups::drop_past_reasons(&mut service);
             waiting_reasons::store(&service, self.decisions, &mut self.revisit);
         }
         let Visit { decisions, placer, timers, revisit, .. } = self;
         rollout::reactivate_revision(deployment, record, decisions);
+        deploy_backups::end_overdue_wait(record, decisions, revisit);
         restores::reconcile(state, record, decisions, timers, revisit);
         moves::reconcile(self.snapshot, &deployment.name, decisions, revisit);
         if self.snapshot.settings.manages_standbys {

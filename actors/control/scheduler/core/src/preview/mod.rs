@@ -69,6 +69,10 @@ pub fn preview_commands(
     for command in commands {
         dry_run.send(command.clone())?;
     }
+    // Before the first pass, which would otherwise postpone steps and so change their order.
+    for report in nodes::stored_backups(&dry_run.state, name) {
+        dry_run.send(report)?;
+    }
     // No simulated node performs a restore, so the plan shows what follows it.
     dry_run.state.data_operations.clear();
     nodes::open_route_ports(&mut dry_run.state, name);

@@ -1,9 +1,10 @@
 //! The nodes of a dry run, which bring each instance to its desired state at once.
 
 use jaco_model::DeploymentName;
-use jaco_model::command::{Command, InstanceReport, VolumeReport};
+use jaco_model::command::{Command, DataReport, InstanceReport, VolumeReport};
 use jaco_model::entity::{Desired, Instance, InstanceState, RoutePorts};
 use jaco_model::lease::DataLease;
+use jaco_model::new_code::DeployBackup;
 use jaco_model::spec::RestartCondition;
 use jaco_queries::judged_ports;
 use jaco_state::State;
@@ -22,11 +23,27 @@ pub(crate) fn reports(state: &State, name: &DeploymentName) -> Vec<Command> {
         instances.push(report(instance, next));
         mounted.extend(volumes(state, instance));
     }
-    let mut commands = Vec::new();
+    let mut commands = stored_backups(state, name);
     for (node, (instances, volumes)) in by_node {
         commands.push(Command::Report { node, instances, volumes });
     }
     commands
+}
+
+/// Returns the reports that the pending backups before new code are stored.
+pub(crate) fn stored_backups(state: &State, name: &DeploymentName) -> Vec<Command> {
+    let Some(code) = state.pending_code(name) else { return Vec::new() };
+    let time = state.cluster_time();
+    let outcome = DeployBackup::Stored { id: String::new(), time, omissions: Vec::new() };
+    let report =
+        DataReport::DeployBackup { deployment: name.clone(), request: code.request, outcome };
+    let pending = code.backups.iter().filter(|(_, backup)| **backup == DeployBackup::Pending);
+    pending
+        .map(|(node, _)| Command::ReportData {
+            node: node.clone(),
+            report: Box::new(report.clone()),
+        })
+        .collect()
 }
 
 /// Lets the existing instances accept connections on the ports of the current routes.

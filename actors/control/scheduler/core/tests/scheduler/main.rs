@@ -5,6 +5,7 @@
 mod broken_paths;
 mod data;
 mod data_model;
+mod deploy_backups;
 mod golden;
 mod large_deployments;
 mod manifests;

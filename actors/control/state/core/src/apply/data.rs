@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `targets` | which targets exist, and who may name one |
 //! | `backups` | the start and the result of a backup |
+//! | `local_backups` | the nodes' records of their local backups, and which of those can be restored |
 //! | `restores` | the start of a restore, and its progress up to the switch |
 //! | `promotions` | the start of a promotion, and the copies that it may take |
 //! | `moves` | the start of a move, and its progress up to the switch |
@@ -42,6 +43,7 @@ pub(super) mod former_homes;
 mod former_standbys;
 mod found_copies;
 pub(super) mod groups;
+mod local_backups;
 pub(super) mod lost_data;
 mod mounted_volumes;
 mod move_checks;
@@ -73,6 +75,7 @@ pub(super) use backups::start_now as start_backup;
 pub(super) use reports::report;
 pub(super) use restores::start_first;
 
+use super::deploy::new_code;
 use super::deploy::schedule::stale;
 use super::{Tx, events};
 use crate::rules::data::data_group::DataGroup;
@@ -80,6 +83,7 @@ use crate::rules::data::data_operation::kind_of;
 use crate::{State, host_of};
 use jaco_model::command::{DataChange, DataStep, Reply};
 use jaco_model::entity::{AuditType, DataOperation, DataPhase, DataWork, GroupKey};
+use jaco_model::new_code::NoBackup;
 use jaco_model::{ErrorCode, Fault, Millis, NodeId};
 
 /// The number of ended operations that stay for each group.
@@ -119,6 +123,9 @@ pub(super) fn step(tx: &mut Tx<'_>, step: &DataStep) -> Result<(), Fault> {
         DataStep::ExpireService { deployment, service } => {
             retired_services::expire(tx, deployment, service)
         }
+        DataStep::EndBackupWait { deployment, request } => {
+            new_code::end_wait(tx, deployment, *request)
+        }
         DataStep::Stop { operation } => moves::stop(tx, &unswitched(tx.state, *operation)?),
         DataStep::Finish { operation } => moves::finish(tx, &unswitched(tx.state, *operation)?),
     }
@@ -135,6 +142,7 @@ pub(super) fn interrupt(tx: &mut Tx<'_>) {
         fail(tx, operation, failure(operation, message));
     }
     sync::on_recovery(tx);
+    new_code::give_up_on_nodes(tx, |_| true, NoBackup::Interrupted);
 }
 
 /// Fails the operations of a node that is being removed, and drops the copies that go with it.
@@ -150,6 +158,8 @@ pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     }
     lost_data::bind_databases(tx, node);
     copies::remove_node(tx, node);
+    local_backups::remove_node(tx, node);
+    new_code::give_up_on_nodes(tx, |other| other == node, NoBackup::NodeLost);
 }
 
 fn cancel(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {

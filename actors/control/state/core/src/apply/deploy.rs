@@ -6,6 +6,7 @@ pub(super) mod conflicts;
 pub(super) mod image;
 pub(super) mod leftovers;
 mod name_index;
+pub(super) mod new_code;
 pub(super) mod remains;
 pub(super) mod report;
 pub(super) mod resource;
@@ -27,6 +28,7 @@ use jaco_model::entity::{
     AuditType, Deployment, Follow, ImageFollow, ImagePin, RevisionRecord, RevisionStatus,
     TiedRevision,
 };
+use jaco_model::new_code::NoBackup;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, level, name};
 use revisions::{RevisionContent, create_revision, kept_revisions};
@@ -51,7 +53,9 @@ pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply,
     }
     match &request.upgrade {
         Some(upgrade) => upgrades::start(tx, request, upgrade),
-        None => apply_admitted(tx, request, Admitted { is_asked_for, starts: None }),
+        None => {
+            apply_admitted(tx, request, Admitted { is_asked_for, starts: None, is_tied: false })
+        }
     }
 }
 
@@ -62,6 +66,8 @@ pub(super) struct Admitted<'a> {
     pub(super) is_asked_for: bool,
     /// The stopped services that it starts; `None` for all.
     pub(super) starts: Option<&'a BTreeSet<ServiceName>>,
+    /// It begins with the switch of an upgrade, whose retired copy is the way back.
+    pub(super) is_tied: bool,
 }
 
 /// Makes the revision of an apply.
@@ -87,7 +93,7 @@ fn revise(
     request: &ApplyDeployment,
     admitted: Admitted<'_>,
 ) -> Result<Reply, Fault> {
-    let Admitted { is_asked_for, starts } = admitted;
+    let Admitted { is_asked_for, starts, is_tied } = admitted;
     let name = &request.spec.name;
     let deployment = validate(tx, request)?;
     data::written_file::replace(tx, &request.spec, request.discard_writes)?;
@@ -128,6 +134,9 @@ fn revise(
     );
     if let Some(before) = &current {
         jobs::request_for_apply(tx, name, before);
+    }
+    if !is_tied {
+        new_code::request_backups(tx, name, request.no_backup);
     }
     volume::mark_adopted(tx, name);
     let mut facts = vec![("deployment", name.to_string()), ("revision", revision.to_string())];
@@ -402,6 +411,7 @@ pub(super) fn delete(
     deployment.deleting = wanted;
     deployment.updated_at = tx.now;
     tx.state.put(deployment);
+    new_code::give_up(tx, name, NoBackup::Interrupted);
     tx.state.take::<Follow>(name);
     tx.state.take::<ImageFollow>(name);
     tx.mark_changed(name);

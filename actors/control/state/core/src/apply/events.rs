@@ -7,6 +7,7 @@ mod alert;
 mod audited;
 mod daemon;
 mod data;
+mod local_backups;
 mod replica;
 mod retention;
 
@@ -17,6 +18,7 @@ pub(super) use data::{
     backup_not_started, backups_forgotten, copy_diverged, copy_kept, data_operation,
     standby_cloned, standby_entered, standby_given_up, standby_not_cloned, sync_entered, sync_left,
 };
+pub(super) use local_backups::{deploy_backup_ended, local_backups_evicted, local_coverage_lost};
 pub(super) use replica::{instance, instance_ended, unclean_stop, waiting};
 
 use super::{Tx, replay};

@@ -307,6 +307,13 @@ impl<'a> Tx<'a> {
         }
     }
 
+    /// Returns a number above 0 that no other entry gets. The time alone repeats after a correction of the
+    /// clock, and the index alone after a rescue.
+    fn unique_number(&self) -> u64 {
+        const INDEXES: u64 = 4_096;
+        self.now.0.wrapping_mul(INDEXES).wrapping_add(self.index % INDEXES).max(1)
+    }
+
     fn emit_dropped(&mut self, fault: Fault) {
         self.events.push(Event::Dropped { fault });
     }

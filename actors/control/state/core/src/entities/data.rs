@@ -5,6 +5,10 @@ use jaco_model::entity::{
     BackupTarget, DataOperation, DataWork, Divergence, GroupRecord, Standby, VolumeCopy,
 };
 use jaco_model::error::Facts;
+use jaco_model::local_backup::LocalRepository;
+
+// It is a copy of the node's record, whose times do not follow a clock that is set back.
+impl Entity for LocalRepository {}
 
 impl Entity for BackupTarget {
     fn visit_times(&mut self, visit: Visit<'_>) {

@@ -11,6 +11,7 @@ use jaco_model::entity::{
     Instance, Node, Object, Replica, RevisionRecord, Rollout, Run, ScheduleRecord, Scope,
     ScopeRecord, SlotAddress, Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
+use jaco_model::local_backup::LocalRepository;
 use jaco_model::view::Problem;
 use jaco_model::{ContentId, DeploymentName, Fault};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ impl State {
         let mut view = if rights.reads_all() { State::clone(self) } else { self.part_of(rights) };
         view.hide_labels(rights);
         view.hide_target_secrets();
+        view.hide_earlier_incarnations();
         view.hide_one_off_errors(rights);
         Arc::new(view)
     }
@@ -133,6 +135,7 @@ impl State {
         self.copy(whole, |operation: &DataOperation| is_own(&operation.group.deployment));
         self.copy(whole, |copy: &VolumeCopy| is_own(&copy.group.deployment));
         self.copy(whole, |standby: &Standby| is_own(&standby.group.deployment));
+        self.copy(whole, |repository: &LocalRepository| is_own(&repository.key.deployment));
         let current = whole.deployments.keys().filter(|name| is_own(name));
         let specs = current.filter_map(|name| whole.current(name)).map(|record| &record.spec);
         let backups = specs.flat_map(|spec| spec.backups());
@@ -143,6 +146,15 @@ impl State {
                 repository.split_once('/').is_some_and(|(deployment, _)| is_own(&deployment.into()))
             });
             self.backup_targets.insert(target.name.clone(), Arc::new(target));
+        }
+    }
+
+    /// Removes the local backups of the deployments that have had a name before, perhaps for another user.
+    fn hide_earlier_incarnations(&mut self) {
+        for key in self.local_repositories.clone().keys() {
+            if self.incarnation_of(&key.deployment) != Some(key.incarnation) {
+                self.local_repositories.remove(key);
+            }
         }
     }
 

@@ -10,6 +10,8 @@ pub(crate) mod data_lease;
 pub(crate) mod data_operation;
 pub(crate) mod data_users;
 pub(crate) mod inventory;
+mod local_backups;
+pub(crate) mod local_data;
 pub mod location;
 pub(crate) mod missing_volume;
 pub(crate) mod moves;

@@ -10,6 +10,7 @@ pub(crate) mod eligible;
 pub(crate) mod file_time;
 pub(crate) mod instances;
 pub(crate) mod lease;
+pub(crate) mod new_code;
 pub(crate) mod resource;
 pub(crate) mod retirement;
 pub(crate) mod rotation;

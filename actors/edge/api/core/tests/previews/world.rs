@@ -50,6 +50,7 @@ impl World {
     }
 
     pub(crate) fn send(&mut self, command: Command) -> Result<Reply, Fault> {
+        let command = fixtures::without_backup(command, self.state.feature_level());
         let index = self.state.applied_index + 1;
         let envelope = fixtures::envelope(index.into(), self.now().0, "local", command);
         jaco_state::apply(&mut self.state, index, &envelope).result

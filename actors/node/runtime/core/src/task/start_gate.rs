@@ -9,8 +9,9 @@ use crate::lease::LeasePolicy;
 use crate::shared_namespaces::HostStatus;
 use crate::{EngineFault, Writer, copies};
 use jaco_kit_core::Mono;
-use jaco_model::ErrorCode;
 use jaco_model::entity::Instance;
+use jaco_model::new_code::NewCode;
+use jaco_model::{ErrorCode, Fault};
 use jaco_state::{NoLease, State};
 use std::time::Duration;
 
@@ -51,7 +52,9 @@ impl StartGate {
         }
         self.is_staged =
             awaits_predecessor(assignment, container, cx) || lease.stops_with_daemon(cx.lease);
-        if self.is_staged
+        // This comes first, so that a staged container reports the wait too.
+        if awaits_release_of_code(assignment, container, attempts, cx.state)
+            || self.is_staged
             || cx.holds.delays_start(assignment, cx.state)
             || awaits_copy(assignment, attempts, cx)
             || awaits_firewall(attempts, cx)
@@ -130,6 +133,38 @@ pub(super) fn awaits_copy(
     let Some(fault) = copies::copy_fault(assignment, cx.state) else { return false };
     attempts.set_fault(fault);
     true
+}
+
+/// Returns true while new code waits for the backups before it, and updates the fault.
+pub(super) fn awaits_deploy_backups(
+    assignment: &Assignment,
+    attempts: &mut Attempts,
+    state: &State,
+) -> bool {
+    if state.awaits_deploy_backups(assignment.instance()) {
+        attempts.set_fault(NewCode::waiting_reason());
+        return true;
+    }
+    if attempts.fault().is_some_and(Fault::awaits_deploy_backup) {
+        attempts.clear_fault();
+    }
+    false
+}
+
+/// Returns true until the state counts new code as having run. A revision that has come since the
+/// creation of the container may have requested backups again.
+fn awaits_release_of_code(
+    assignment: &Assignment,
+    container: &TrackedContainer,
+    attempts: &mut Attempts,
+    state: &State,
+) -> bool {
+    if container.started_at().is_some() {
+        return false;
+    }
+    awaits_deploy_backups(assignment, attempts, state)
+        || (!container.is_reported(assignment)
+            && state.must_record_container(assignment.instance()))
 }
 
 /// Returns true while the firewall is not ready, and updates the fault.

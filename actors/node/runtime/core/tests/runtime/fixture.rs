@@ -172,6 +172,8 @@ pub(crate) fn apply(services: &[ServiceSpec]) -> Command {
     request.spec.volumes = volumes.collect();
     request.documents.compose = format!("{services:?}");
     request.images = fixtures::pins(&request.spec, |service| service.name.as_str());
+    // No node of these tests takes backups.
+    request.no_backup = true;
     Command::Apply(Box::new(request))
 }
 

@@ -3,6 +3,7 @@
 mod address_checker;
 mod backups;
 mod data_leases;
+mod deploy_backups;
 mod engine;
 mod fixture;
 mod golden;

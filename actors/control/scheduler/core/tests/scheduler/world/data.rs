@@ -305,6 +305,7 @@ pub(crate) fn describe_step(world: &World, step: &DataStep) -> String {
         DataStep::Finish { operation } => format!("finish operation {operation}"),
         DataStep::Standby { group, step } => super::standbys::describe_step(world, group, step),
         DataStep::ExpireService { deployment, service } => format!("expire {deployment}/{service}"),
+        DataStep::EndBackupWait { deployment, .. } => format!("end the backups of {deployment}"),
         DataStep::Expire(CopyKey { name, node, number }) => {
             format!("expire copy {number} of {name} on {}", world.node_name(node))
         }

@@ -126,6 +126,12 @@ impl World {
 
     /// Applies a command at the current time.
     pub(crate) fn send(&mut self, command: Command) -> Result<Reply, Fault> {
+        let level = self.state.feature_level();
+        self.send_unchanged(fixtures::without_backup(command, level))
+    }
+
+    /// Like [`World::send`], but new code waits for the backups that the test reports.
+    pub(crate) fn send_unchanged(&mut self, command: Command) -> Result<Reply, Fault> {
         self.requests += 1;
         let envelope = fixtures::envelope(self.requests, self.clock().wall.0, "local", command);
         let index = self.state.applied_index + 1;

@@ -11,7 +11,7 @@
 use super::node::{check_not_leaving, invalid, unknown_node};
 use crate::apply::data::{directories, lost_data, pinned, volume};
 use crate::apply::deploy::report::end_instance;
-use crate::apply::deploy::restart;
+use crate::apply::deploy::{new_code, restart};
 use crate::apply::traffic::address;
 use crate::apply::{Tx, replay};
 use crate::injected_bugs::{InjectedBug, is_injected};
@@ -21,6 +21,7 @@ use jaco_model::entity::{
     NodeStatus, Tombstone,
 };
 use jaco_model::event::Event;
+use jaco_model::new_code::NoBackup;
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, NodeName, WallMs};
 
 /// Time for which a node may retry a join whose response was lost.
@@ -374,6 +375,8 @@ pub(in crate::apply) fn set_liveness(
     }
     if up {
         crate::apply::data::moves::on_node_return(tx, id);
+    } else {
+        new_code::give_up_on_nodes(tx, |node| node == id, NoBackup::NodeLost);
     }
     crate::apply::data::standby_changes::on_liveness_change(tx, &member, evidence);
     let name = member.name.to_string();

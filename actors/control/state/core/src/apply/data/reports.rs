@@ -3,15 +3,17 @@
 //! Reports are idempotent: one that repeats or precedes what the state has changes nothing.
 
 use super::{
-    advance, backups, copies, fail, found_copies, moves, restores, standby_promotions, standbys,
-    store, sync, takeovers, targets, upgrades,
+    advance, backups, copies, fail, found_copies, local_backups, moves, restores,
+    standby_promotions, standbys, store, sync, takeovers, targets, upgrades,
 };
 use crate::apply::Tx;
 use crate::apply::cluster::node::unknown_node;
+use crate::apply::deploy::new_code;
 use crate::apply::deploy::schedule::not_found;
 use jaco_model::command::{DataReport, Reply};
 use jaco_model::entity::{DataOperation, DataPhase, Instance};
 use jaco_model::{ErrorCode, Fault, InstanceId, NodeId};
+use std::sync::Arc;
 
 pub(in crate::apply) fn report(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Reply {
     if let Err(fault) = record(tx, node, report) {
@@ -24,54 +26,55 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
     if !tx.state.nodes.contains_key(node) {
         return Err(unknown_node(node));
     }
-    let id = match report {
+    match report {
         DataReport::Marked { copy, role } => {
             check_sender(node, &copy.node)?;
             copies::marked(tx, copy, *role);
-            return Ok(());
         }
         DataReport::Kept { copy } => {
             check_sender(node, &copy.node)?;
             copies::keep(tx, copy);
-            return Ok(());
         }
         DataReport::Damaged { target, repository, fault } => {
             backups::record_damage(tx, target, repository, fault);
-            return Ok(());
         }
         DataReport::FrequentBackup { group, target, progress } => {
             backups::record_frequent(tx, node, group, target, progress);
-            return Ok(());
         }
-        DataReport::Standby { id, step } => return standbys::on_report(tx, node, *id, step),
+        DataReport::LocalRepository(repository) => {
+            check_sender(node, &repository.key.node)?;
+            local_backups::record(tx, repository);
+        }
+        DataReport::LocalRepositoryGone { key, is_for_space } => {
+            check_sender(node, &key.node)?;
+            local_backups::forget(tx, key, *is_for_space);
+        }
+        DataReport::DeployBackup { deployment, request, outcome } => {
+            new_code::on_report(tx, node, deployment, *request, outcome);
+        }
+        DataReport::Standby { id, step } => standbys::on_report(tx, node, *id, step)?,
         DataReport::Halted { group, is_halted } => {
             standbys::record_halt(tx, node, group, *is_halted);
-            return Ok(());
         }
         DataReport::UncleanBoot { boot_id } => {
             standbys::clones::on_unclean_boot(tx, node, boot_id);
-            return Ok(());
         }
         DataReport::Sync { group, step } => {
             sync::on_report(tx, node, group, step);
-            return Ok(());
         }
         DataReport::Checked { copies, fingerprint } => {
             copies.iter().try_for_each(|key| check_sender(node, &key.node))?;
             takeovers::on_check(tx, copies, *fingerprint);
-            return Ok(());
         }
         DataReport::Found { copies } => {
             copies.iter().try_for_each(|found| check_sender(node, &found.key.node))?;
             found_copies::record(tx, copies);
-            return Ok(());
         }
         DataReport::Examined { instance, volatility, replaced_mounts } => {
             let mut instance = own_instance(tx, node, instance)?;
             instance.status.volatility.clone_from(volatility);
             instance.status.replaced_mounts.clone_from(replaced_mounts);
             tx.state.put(instance);
-            return Ok(());
         }
         DataReport::Phase { operation, .. }
         | DataReport::Settled { operation, .. }
@@ -82,12 +85,11 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
         | DataReport::BackedUp { operation, .. }
         | DataReport::Filled { operation, .. }
         | DataReport::Move { operation, .. }
-        | DataReport::Failed { operation, .. } => operation,
-    };
-    let operation = tx.state.data_operations.get(id).cloned();
-    let operation = operation.ok_or_else(|| not_found("operation", id))?;
-    check_sender(node, &operation.node)?;
-    advance_operation(tx, &operation, report);
+        | DataReport::Failed { operation, .. } => {
+            let operation = own_operation(tx, node, *operation)?;
+            advance_operation(tx, &operation, report);
+        }
+    }
     Ok(())
 }
 
@@ -145,6 +147,12 @@ fn advance_operation(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataRe
         }
         _ => {}
     }
+}
+
+fn own_operation(tx: &Tx<'_>, sender: &NodeId, id: u64) -> Result<Arc<DataOperation>, Fault> {
+    let operation = tx.state.data_operations.get(&id).ok_or_else(|| not_found("operation", id))?;
+    check_sender(sender, &operation.node)?;
+    Ok(Arc::clone(operation))
 }
 
 fn own_instance(tx: &Tx<'_>, sender: &NodeId, id: &InstanceId) -> Result<Instance, Fault> {

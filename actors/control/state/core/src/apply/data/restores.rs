@@ -2,8 +2,8 @@
 
 use super::destinations::{self, Destination};
 use super::{
-    abandon, advance, audit, begin, copies, fail, find, lost_operation, moves, promotions,
-    standby_promotions, targets, tied_revisions, upgrades,
+    abandon, advance, audit, begin, copies, fail, find, local_backups, lost_operation, moves,
+    promotions, standby_promotions, targets, tied_revisions, upgrades,
 };
 use crate::apply::Tx;
 use crate::apply::deploy::restart::request_replacement;
@@ -65,12 +65,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, blocks_start: bool) -> Re
     let key = &new.group;
     let node = &new.node;
     let group = find(tx, key)?;
-    tx.state.check_target_reach(
-        tx.rights(),
-        [&key.deployment, &new.from.deployment],
-        &new.target,
-    )?;
-    tx.state.find_target(&new.target)?;
+    check_source(tx, new)?;
     let member = new.member.as_ref();
     let stopped = tx.state.stopped_by_restore(&group, member, node);
     if !tx.rights().privileged {
@@ -105,6 +100,16 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, blocks_start: bool) -> Re
     let id = begin(tx, key, &new.target, node, DataWork::Restore(work));
     audit_start(tx, new);
     Ok(id)
+}
+
+/// Fails unless the caller may read the backup of a restore, and its store exists.
+fn check_source(tx: &Tx<'_>, new: &NewRestore) -> Result<(), Fault> {
+    if local_backups::is_meant(tx.state, &new.target) {
+        return local_backups::check_restore(tx.state, new);
+    }
+    let deployments = [&new.group.deployment, &new.from.deployment];
+    tx.state.check_target_reach(tx.rights(), deployments, &new.target)?;
+    tx.state.find_target(&new.target).map(drop)
 }
 
 /// Rejects the restore of one member in place of an operation that keeps others stopped. They would

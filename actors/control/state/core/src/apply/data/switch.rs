@@ -9,6 +9,7 @@ use super::{
     moved_paths, moves, restores, retired_services, standby_changes, takeovers, tied_revisions,
     volume,
 };
+use crate::apply::deploy::new_code;
 use crate::apply::deploy::report::end_instance;
 use crate::apply::deploy::restart::{request_replacement, resume};
 use crate::apply::deploy::schedule::stale;
@@ -23,6 +24,7 @@ use jaco_model::entity::{
     InstanceState, Part, PartKind, Replica, Role, Unsaved, Volume, VolumeCopy,
 };
 use jaco_model::name::replica_in;
+use jaco_model::new_code::NoBackup;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::sync::Arc;
 
@@ -54,6 +56,7 @@ pub(super) fn replace_data(tx: &mut Tx<'_>, before: &State, lock: &RestoreLock<'
     for instance in lock.instances() {
         end_lost(tx, operation, instance);
     }
+    new_code::give_up(tx, &group.key.deployment, NoBackup::Interrupted);
     restores::request_start(tx, group);
     decide_jobs(tx, before, group, operation);
     let epoch = raise_epoch(tx, group, operation);

@@ -14,6 +14,11 @@ pub(super) fn store(tx: &mut Tx<'_>, new: &BackupTarget) -> Result<Reply, Fault>
     if name.is_empty() {
         return Err(invalid("a backup target needs a name", "name", "required"));
     }
+    if super::local_backups::is_meant(tx.state, name) {
+        let message =
+            format!("{name} stands for the local backups, so no target can have that name");
+        return Err(invalid(message, "name", "conflict"));
+    }
     let old = tx.state.backup_targets.get(name);
     if let Some(old) = old.filter(|old| old.url != new.url) {
         check_movable(tx.state, old)?;

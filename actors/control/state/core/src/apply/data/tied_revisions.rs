@@ -47,7 +47,7 @@ fn run(tx: &mut Tx<'_>, pending: &PendingRevision) -> Result<(), Fault> {
         RevisionCommand::Apply(request) => deploy::apply_admitted(
             tx,
             request,
-            Admitted { is_asked_for: true, starts: Some(&pending.stopped) },
+            Admitted { is_asked_for: true, starts: Some(&pending.stopped), is_tied: true },
         ),
         RevisionCommand::Rollback(rollback) => deploy::restore_revision(tx, rollback),
     };

@@ -3,6 +3,7 @@
 //! Reports are idempotent: repeating one changes nothing, and `stopped` for an instance that no
 //! longer exists is ignored.
 
+use super::new_code;
 use super::revisions::prune_history;
 use crate::apply::cluster::node::unknown_node;
 use crate::apply::data::volume::{release_volumes, report_volume};
@@ -93,6 +94,7 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
         let stored = instance.status.data_lease;
         instance.status.data_lease = DataLease::after_report(stored, report.data_lease, tx.index);
     }
+    new_code::note_instance(tx, &instance);
     let service = (instance.deployment.clone(), instance.service.clone());
     if report.state == InstanceState::Stopped {
         end_instance(tx, instance, from);

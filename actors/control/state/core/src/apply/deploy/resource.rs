@@ -1,6 +1,7 @@
 //! Commands that create, rotate and remove secrets, configs and cluster networks.
 
 use super::image;
+use super::new_code;
 use super::revisions::{RevisionContent, create_revision, hashes};
 use crate::State;
 use crate::apply::Tx;
@@ -232,6 +233,7 @@ fn repin(tx: &mut Tx<'_>, record: &RevisionRecord, key: &ObjectKey, content: &Co
                 replaced,
             },
         );
+        new_code::request_backups(tx, &record.spec.name, new_code::was_skipped(record));
     }
 }
 

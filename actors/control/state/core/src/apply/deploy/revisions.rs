@@ -1,5 +1,6 @@
 //! Creates the revisions of a deployment and prunes its history.
 
+use super::new_code;
 use super::spec_hash::spec_hash;
 use crate::apply::Tx;
 use crate::apply::data::{anonymous_volumes, former_homes, observed_binds, retired_services};
@@ -11,6 +12,7 @@ use jaco_model::entity::{
     RevisionSummary, Rollout, ScaleOverride,
 };
 use jaco_model::indexed::Derived;
+use jaco_model::local_backup::Incarnation;
 use jaco_model::spec::{DeploymentSpec, RouteSpec, ServiceMode};
 use jaco_model::{DeploymentName, Fault, Revision, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +34,8 @@ pub(in crate::apply) struct RevisionContent {
 pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revision {
     observed_binds::adopt(tx, &content.spec);
     let name = content.spec.name.clone();
+    new_code::supersede(tx, &name);
+    let incarnation = next_incarnation(tx, &name);
     let deployment = tx.state.deployments.get(&name).cloned();
     let current = tx.state.current(&name).cloned();
     let number = Revision(deployment.as_ref().map_or(1, |d| d.revision.0.saturating_add(1)));
@@ -55,6 +59,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
         restored_from: content.restored_from,
         failure: None,
         skipped_jobs: BTreeSet::new(),
+        new_code: None,
         group_index: Derived::default(),
     };
     record.with_anonymous_volumes.extend(retired_services::returning(tx.state, &record.spec));
@@ -78,6 +83,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
         promise: deployment.as_ref().and_then(|old| old.promise.clone()),
         data_changed_in: deployment.as_ref().and_then(|old| old.data_changed_in),
         first_applied_at: deployment.as_ref().and_then(|old| old.first_applied_at),
+        incarnation,
         rejected_images: still_rejected(deployment.as_deref(), &record),
         rolled_back_images: deployment
             .map(|old| old.rolled_back_images.clone())
@@ -100,6 +106,14 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
     crate::apply::follow::image_follow::on_revision(tx, &name, current.as_deref());
     tx.mark_changed(&name);
     number
+}
+
+/// Returns the incarnation of a deployment or of its remains, and otherwise a new one.
+fn next_incarnation(tx: &Tx<'_>, name: &DeploymentName) -> Incarnation {
+    if tx.state.feature_level() < level::LOCAL_BACKUPS {
+        return Incarnation::default();
+    }
+    tx.state.incarnation_of(name).unwrap_or_else(|| Incarnation(tx.unique_number()))
 }
 
 /// Keeps what the history tells of rollbacks, since the history is short.
@@ -230,7 +244,7 @@ fn drop_rollouts(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
 }
 
 /// Removes revisions beyond the history limit, except the current one, the previous one, and any
-/// that an instance or a run still needs.
+/// that an instance, a run or the backups of a deploy still need.
 pub(in crate::apply) fn prune_history(state: &mut State, name: &DeploymentName) {
     let (Some(deployment), Some(cluster)) = (state.deployments.get(name), &state.cluster) else {
         return;
@@ -246,6 +260,7 @@ pub(in crate::apply) fn prune_history(state: &mut State, name: &DeploymentName) 
     needed.insert(deployment.revision);
     needed.extend(deployment.previous);
     needed.extend(state.active_runs_of(name).map(|run| run.revision));
+    needed.extend(state.revisions_for_undo(deployment));
     if deployment.first_applied_at.is_none() {
         let first_applied_at = state.first_applied_at(name);
         state.put(Deployment { first_applied_at, ..Deployment::clone(deployment) });

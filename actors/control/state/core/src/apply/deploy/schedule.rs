@@ -5,7 +5,7 @@
 
 use super::report::end_instance;
 use super::revisions::kept_revisions;
-use super::{leftovers, remains, resource};
+use super::{leftovers, new_code, remains, resource};
 use crate::apply::data::{self, former_homes, retired_services, volume};
 use crate::apply::jobs::runs;
 use crate::apply::traffic::{address, slot_address};
@@ -302,6 +302,7 @@ fn explain(tx: &mut Tx<'_>, id: &ReplicaId, waiting: Option<&Fault>) -> Result<(
     let replica = tx.state.replicas.get(id).ok_or_else(|| not_found("replica", id))?;
     let replica = Replica { waiting: waiting.cloned(), ..replica.as_ref().clone() };
     events::waiting(tx, &replica);
+    new_code::note_replica(tx, &replica);
     let deployment = replica.deployment.clone();
     if tx.state.put(replica) {
         tx.mark_changed(&deployment);

@@ -1,8 +1,8 @@
 //! The steps of an image's update: its backups, and the revision that has only new digests.
 
 use super::image_follow::{continued, update_tag};
-use crate::apply::deploy::restart;
 use crate::apply::deploy::revisions::{RevisionContent, create_revision};
+use crate::apply::deploy::{new_code, restart};
 use crate::apply::{Tx, data, jobs};
 use crate::rules::follow::image_follow::UpdateStep;
 use crate::rules::follow::update_backups::not_backed_up;
@@ -72,6 +72,7 @@ fn revise(
     };
     let revision = create_revision(tx, content);
     jobs::request_for_update(tx, name, |service| pins.contains_key(service));
+    new_code::request_backups(tx, name, false);
     update_tag(tx, name, reference, |tag| tag.revision = Some(revision));
     let facts = [
         ("deployment", name.to_string()),

@@ -20,7 +20,9 @@ impl State {
         node: Option<&NodeId>,
     ) -> bool {
         if group.members().contains(&service.name) {
-            return true;
+            // Only the members of a real project's group are all on its node.
+            let is_elsewhere = node.is_some() && node != group.node.as_ref();
+            return !(is_elsewhere && self.is_joined_for_backup(group, &service.name));
         }
         if *slot == group.key.slot && self.is_main_service(group, &service.name) {
             return true;

@@ -173,7 +173,7 @@ impl State {
     }
 
     /// Returns the named parts of each member's first slot, and the anonymous ones of all slots.
-    fn project_parts(
+    pub(super) fn project_parts(
         &self,
         spec: &DeploymentSpec,
         members: &[&ServiceSpec],

@@ -9,6 +9,7 @@
 //! | failed | failed; stuck while a replacement is due |
 //! | waits for another service | that of the other service |
 //! | waits for another container to leave its data | progressing if that one is being removed |
+//! | waits for the backups before new code | progressing |
 //! | has reported another error, or is degraded | stuck |
 //! | is starting or stopping without an error | progressing |
 //!
@@ -324,6 +325,7 @@ impl<'a> Assessor<'a> {
     fn delayed(self, replica: &Replica, fault: &Fault) -> Verdict {
         match (fault.code, fault.dependency()) {
             _ if is_injected(InjectedBug::AlwaysInProgress) => Verdict::Progressing(None),
+            _ if fault.awaits_deploy_backup() => Verdict::Progressing(Some(fault.clone())),
             (ErrorCode::DependsOnUnmet, Some(other)) if self.depth < DEPTH_MAX => {
                 self.dependent(replica, ServiceName::new(other), fault)
             }

@@ -62,6 +62,7 @@ pub(crate) fn spec_of(settings: &BTreeMap<String, String>) -> Option<Arc<Deploym
         routes: [route].into(),
         acme_email: None,
         project_data: None,
+        without_local_backup: BTreeSet::new(),
         acme_dns: BTreeMap::new(),
         secrets: BTreeMap::new(),
         disabled: BTreeMap::new(),

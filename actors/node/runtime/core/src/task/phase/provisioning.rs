@@ -7,7 +7,9 @@ use crate::networks_volumes::{Availability, Doubt};
 use crate::operations::Subject;
 use crate::plan::ContainerExtras;
 use crate::task::attempts::Attempts;
-use crate::task::start_gate::{awaits_copy, awaits_firewall, awaits_start_permit};
+use crate::task::start_gate::{
+    awaits_copy, awaits_deploy_backups, awaits_firewall, awaits_start_permit,
+};
 use crate::task::{Assignment, TrackedContainer, faults};
 use crate::{Effect, EngineFault, PullFault, PullReason, Settings, copies, plan, resolv_conf};
 use jaco_kit_core::{Mono, Now, OpId};
@@ -28,7 +30,7 @@ const LOOKUP_TIME: Duration = Duration::from_secs(1);
 /// | `Idle` | pending | namespace hosts run, pull permit free → `Pulling` |
 /// | `Pulling` | pending, then pulling | image present → `Preparing`; error or timeout → `Waiting` |
 /// | `Waiting` | pending | back-off over → `Idle` |
-/// | `Preparing` | pending | networks and volumes exist, start permit free → `Creating` |
+/// | `Preparing` | pending | networks and volumes exist, backups before new code ended, start permit free → `Creating` |
 /// | `Creating` | starting | created → [`Phase::Created`]; error → `Waiting`, or [`Phase::Failed`] |
 ///
 /// With a fault, `Pulling` and `Preparing` are reported as pulling throughout, because a rollout
@@ -220,7 +222,10 @@ fn prepare(
             return Some(attempts.create_failed(&failure, assignment, cx));
         }
     }
-    if awaits_firewall(attempts, cx) || awaits_start_permit(assignment, cx) {
+    if awaits_deploy_backups(assignment, attempts, cx.state)
+        || awaits_firewall(attempts, cx)
+        || awaits_start_permit(assignment, cx)
+    {
         return None;
     }
     let Ok((shared, hosts)) = cx.namespaces.hosts(assignment, container) else {

@@ -23,6 +23,8 @@ pub(super) fn of(
         name: _, history: _, routes: _, acme_email: _, acme_dns: _, secrets: _,
         // `backup.rs` compares it for the members.
         project_data: _,
+        // A local backup runs no command, and stays on its node.
+        without_local_backup: _,
     } = new.spec;
     #[rustfmt::skip]
     let ServiceSpec {

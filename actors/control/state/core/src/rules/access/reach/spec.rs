@@ -32,6 +32,7 @@ pub(super) fn reach(state: &State, spec: &DeploymentSpec) -> BTreeSet<ReachItem>
         disabled,
         // Only the target of its backup is outside the deployment.
         project_data: _,
+        without_local_backup: _,
     } = spec;
     let neighbours = Neighbours::of(state, &spec.name);
     let mut walk = Walk { state, spec, neighbours, found: BTreeSet::new() };
