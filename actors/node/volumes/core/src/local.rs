@@ -7,7 +7,7 @@
 //! | `budget`, `attempt` | which groups a backup has, and what follows a failure |
 //! | `upkeep` | what expires, and what goes to make room |
 //!
-//! Tested by `tests/volumes/local.rs`.
+//! Tested by `tests/volumes/local.rs` and `local_attempts.rs`.
 
 mod attempt;
 mod budget;

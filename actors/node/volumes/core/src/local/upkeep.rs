@@ -80,8 +80,10 @@ fn deleted<'a>(state: &'a State, store: &'a LocalStore) -> impl Iterator<Item = 
     })
 }
 
+/// A deletion that keeps the volumes counts too, or many such previews could displace a live site.
 fn is_deleted(state: &State, key: &RepositoryKey) -> bool {
-    state.incarnation_of(&key.deployment) != Some(key.incarnation)
+    state.live_spec(&key.deployment).is_none()
+        || state.incarnation_of(&key.deployment) != Some(key.incarnation)
 }
 
 fn is_read(state: &State, record: &LocalRecord) -> bool {

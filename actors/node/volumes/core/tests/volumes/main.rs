@@ -9,6 +9,7 @@ mod feed_terms;
 mod frequent;
 mod freshness;
 mod local;
+mod local_attempts;
 mod mover;
 mod pauses;
 mod plan;
