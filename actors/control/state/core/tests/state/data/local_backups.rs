@@ -4,18 +4,22 @@ use crate::data::backups::{World, spec};
 use crate::feature_level::at_level;
 use jaco_fixtures::bind;
 use jaco_fixtures::data::{change, group_key, mount};
-use jaco_model::command::{DataChange, DataReport, NewRestore};
+use jaco_model::access::Rights;
+use jaco_model::command::{Command, DataChange, DataReport, NewRestore};
 use jaco_model::entity::GroupKey;
 use jaco_model::local_backup::{
-    Incarnation, LOCAL_TARGET, LocalBackup, LocalRepository, OmissionReason, RepositoryKey,
+    Incarnation, LOCAL_MAX_PAUSE, LOCAL_TARGET, LocalBackup, LocalRepository, OmissionReason,
+    RepositoryKey,
 };
+use jaco_model::spec::{Capture, Mount};
 use jaco_model::{ErrorCode, level};
+use std::sync::Arc;
 
-fn applied(services: &[(&str, Vec<jaco_model::spec::Mount>)]) -> World {
+fn applied(services: &[(&str, Vec<Mount>)]) -> World {
     let mut world = World(at_level(level::LOCAL_BACKUPS));
     let mut request = jaco_fixtures::apply_request(spec("shop", services));
     request.origin.directory = "/srv/shop".to_owned();
-    world.local(jaco_model::command::Command::Apply(Box::new(request)));
+    world.local(Command::Apply(Box::new(request)));
     world
 }
 
@@ -55,4 +59,29 @@ fn a_restore_takes_only_a_backup_of_the_present_incarnation() {
         assert_eq!(result.err().map(|fault| fault.code), refusal);
     }
     assert!(jaco_queries::is_local_backup_read(world.state(), &backup.id));
+
+    let rights = Rights {
+        scopes: ["deploy:shop".parse().unwrap()].into_iter().collect(),
+        privileged: false,
+    };
+    let view = Arc::new(world.state().clone()).visible_to(&rights);
+    assert_eq!(
+        Vec::from_iter(view.local_repositories.keys().map(|key| key.incarnation)),
+        [present]
+    );
+}
+
+#[test]
+fn a_joined_group_has_the_form_of_a_projects() {
+    let mut world = applied(&[("db", vec![mount("data")]), ("web", vec![mount("uploads")])]);
+    world.start("shop", "db", 0);
+    world.start("shop", "web", 0);
+    let state = world.state();
+    let data = state.local_data(&"shop".into());
+    let groups = Vec::from_iter(data.iter().map(|own| &own.group));
+    let joined = state.joined_group(&"shop".into(), &groups);
+    assert!(joined.key.is_project());
+    assert_eq!(joined.capture, Capture::Pause { max_pause: LOCAL_MAX_PAUSE });
+    assert_eq!(state.group_instances(&joined).len(), 2);
+    assert_eq!(state.subgroup(&joined, &"web".into()).parts, groups[1].parts);
 }
