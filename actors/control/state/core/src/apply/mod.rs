@@ -125,7 +125,7 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         }
         Command::ReportBackups { node, schedule } => recovery::report_backups(tx, node, schedule),
         Command::Apply(request) => deploy::apply(tx, request),
-        Command::Rollback(rollback) => deploy::roll_back(tx, rollback),
+        Command::Rollback(rollback) => deploy::rollback::roll_back(tx, rollback),
         Command::Delete { deployment, volumes } => deploy::delete(tx, deployment, *volumes),
         Command::EraseLogs { deployment } => deploy::erase_logs(tx, deployment),
         Command::Scale { deployment, services } => scale::scale(tx, deployment, services),

@@ -49,7 +49,7 @@ fn run(tx: &mut Tx<'_>, pending: &PendingRevision) -> Result<(), Fault> {
             request,
             Admitted { is_asked_for: true, starts: Some(&pending.stopped), is_tied: true },
         ),
-        RevisionCommand::Rollback(rollback) => deploy::restore_revision(tx, rollback),
+        RevisionCommand::Rollback(rollback) => deploy::rollback::restore_revision(tx, rollback),
     };
     reply.map(drop)
 }
