@@ -258,7 +258,7 @@ fn store_deploy_backups(state: &mut State) {
             let outcome = DeployBackup::Stored { id: String::new(), time, omissions: Vec::new() };
             let deployment = name.clone();
             let report = DataReport::DeployBackup { deployment, request: code.request, outcome };
-            let command = fixtures::data::report(node, report);
+            let command = data::report(node, report);
             let index = state.applied_index + 1;
             let envelope = fixtures::envelope(index.into(), time.0, "system", command);
             jaco_state::apply(state, index, &envelope);

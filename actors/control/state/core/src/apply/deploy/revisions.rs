@@ -64,31 +64,9 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
     };
     record.with_anonymous_volumes.extend(retired_services::returning(tx.state, &record.spec));
     record.skipped_jobs = jobs::skipped(tx.state, &record, content.origin.is_some());
-    let scale = deployment.as_ref().map(|d| kept_scale(&d.scale, &record.spec)).unwrap_or_default();
-    let stopped = kept_stopped(tx.state, &record.spec);
-    let retired = retired_services::after_revision(tx.state, &record.spec, tx.now);
-    let origin = content.origin.or_else(|| deployment.as_ref().map(|d| d.origin.clone()));
+    let next = next_deployment(tx, &record, content.origin, incarnation);
     tx.state.take::<DeletedDeployment>(&name);
-    tx.state.put(Deployment {
-        name: name.clone(),
-        revision: number,
-        previous: current.as_ref().map(|record| record.number),
-        scale,
-        stopped,
-        deleting: None,
-        origin: origin.unwrap_or_default(),
-        updated_at: tx.now,
-        retired,
-        former_homes: deployment.as_ref().map(|old| old.former_homes.clone()).unwrap_or_default(),
-        promise: deployment.as_ref().and_then(|old| old.promise.clone()),
-        data_changed_in: deployment.as_ref().and_then(|old| old.data_changed_in),
-        first_applied_at: deployment.as_ref().and_then(|old| old.first_applied_at),
-        incarnation,
-        rejected_images: still_rejected(deployment.as_deref(), &record),
-        rolled_back_images: deployment
-            .map(|old| old.rolled_back_images.clone())
-            .unwrap_or_default(),
-    });
+    tx.state.put(next);
     if let Some(current) = &current {
         end_revision(tx, current, content.replaced);
         let returning = former_homes::on_rollback(tx, current, &record);
@@ -106,6 +84,35 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
     crate::apply::follow::image_follow::on_revision(tx, &name, current.as_deref());
     tx.mark_changed(&name);
     number
+}
+
+/// Returns the deployment as it is once `record` is current.
+fn next_deployment(
+    tx: &Tx<'_>,
+    record: &RevisionRecord,
+    origin: Option<Origin>,
+    incarnation: Incarnation,
+) -> Deployment {
+    let name = &record.spec.name;
+    let old = tx.state.deployments.get(name).map(AsRef::as_ref);
+    Deployment {
+        name: name.clone(),
+        revision: record.number,
+        previous: tx.state.current(name).map(|current| current.number),
+        scale: old.map(|old| kept_scale(&old.scale, &record.spec)).unwrap_or_default(),
+        stopped: kept_stopped(tx.state, &record.spec),
+        deleting: None,
+        origin: origin.or_else(|| old.map(|old| old.origin.clone())).unwrap_or_default(),
+        updated_at: tx.now,
+        retired: retired_services::after_revision(tx.state, &record.spec, tx.now),
+        former_homes: old.map(|old| old.former_homes.clone()).unwrap_or_default(),
+        promise: old.and_then(|old| old.promise.clone()),
+        data_changed_in: old.and_then(|old| old.data_changed_in),
+        first_applied_at: old.and_then(|old| old.first_applied_at),
+        incarnation,
+        rejected_images: still_rejected(old, record),
+        rolled_back_images: old.map(|old| old.rolled_back_images.clone()).unwrap_or_default(),
+    }
 }
 
 /// Returns the incarnation of a deployment or of its remains, and otherwise a new one.
