@@ -3,7 +3,7 @@
 //! The node's own record of a repository is the truth, and the state has a copy of it. So a node
 //! expires its backups without a leader, and the state lists them while the node is down.
 
-use crate::entity::Backup;
+use crate::entity::{Backup, GroupKey};
 use crate::{ByteSize, DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -65,6 +65,17 @@ pub struct LocalBackup {
     /// The [`crate::new_code::NewCode::request`] for which it was taken, unless it is a nightly one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<u64>,
+}
+
+/// A user's request for a local backup now. The first attempt that begins at or after `at` answers it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocalBackupRequest {
+    /// It is no operation, but a client follows it like one, by this number.
+    pub id: u64,
+    /// The group that the user has named. Its node backs up all its data of the deployment.
+    pub group: GroupKey,
+    pub node: NodeId,
+    pub at: WallMs,
 }
 
 /// Data that a local backup lacks.

@@ -28,6 +28,10 @@ pub enum DataChange {
     BackUp {
         group: GroupKey,
     },
+    /// Asks the group's node for a local backup now.
+    BackUpLocally {
+        group: GroupKey,
+    },
     Restore(NewRestore),
     /// Fails the group's operation unless it has switched, and releases a group that waits for its
     /// first restore.
@@ -58,6 +62,7 @@ impl DataChange {
                 let name = "a restore that leaves out a backup's later commits";
                 Some(Feature { level: level::REPLAY_OF_OWN_WAL, name })
             }
+            DataChange::BackUpLocally { .. } => Some(LOCAL_BACKUP),
             DataChange::Restore(restore) if restore.target == LOCAL_TARGET => Some(LOCAL_BACKUP),
             _ => None,
         }

@@ -59,6 +59,9 @@ pub struct Deployment {
     pub first_applied_at: Option<WallMs>,
     #[serde(default, skip_serializing_if = "Incarnation::is_default")]
     pub incarnation: Incarnation,
+    /// The last requests for a local backup, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backup_requests: Vec<crate::local_backup::LocalBackupRequest>,
 }
 
 /// A node on which a replica has left anonymous volumes, by its removal or by its placement.

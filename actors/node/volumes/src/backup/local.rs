@@ -50,14 +50,16 @@ pub(crate) async fn run(
     let (state, new_code) = state_to_back_up(volumes.state(), key, request)?;
     let now = volumes.cluster.now();
     let before = local.record(key).unwrap_or_else(|| LocalRecord::new(key.clone()));
+    let requested_at = state.local_backup_requested_at(&key.deployment, &key.node);
+    // A user waits for a requested backup as for a deploy's, so the budget for pauses refuses neither.
+    let is_awaited = request.is_some() || requested_at > Some(before.repository.attempted_at);
     let groups = LocalAttempt::coverable(&state, key);
     let mut attempt = LocalAttempt::new(groups, &before, new_code.as_ref(), now);
     local.change_quietly(|store| _ = store.records.entry(key.clone()).or_insert(before));
     if let Err(fault) = local.save(key, |record| record.begin(now)).await {
         attempt.give_up(&OmissionReason::Failed(fault));
     }
-    let purpose =
-        if request.is_some() { PausePurpose::DeployBackup } else { PausePurpose::NightlyBackup };
+    let purpose = if is_awaited { PausePurpose::DeployBackup } else { PausePurpose::NightlyBackup };
     let coverage = Job { volumes, key, state: &state, purpose }.rounds(&mut attempt).await?;
 
     local.measure(key).await;

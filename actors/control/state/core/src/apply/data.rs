@@ -98,6 +98,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &DataChange) -> Result<Reply, Faul
         DataChange::StoreTarget(target) => targets::store(tx, target),
         DataChange::RemoveTarget { name } => targets::remove(tx, name),
         DataChange::BackUp { group } => backups::start_now(tx, group).map(started),
+        DataChange::BackUpLocally { group } => backups::request_local(tx, group).map(started),
         DataChange::Restore(new) => restores::start(tx, new, false).map(started),
         DataChange::Promote(new) => promotions::start(tx, new).map(started),
         DataChange::Move(new) => Ok(started(moves::CheckedMove::of(tx, new)?.start(tx))),

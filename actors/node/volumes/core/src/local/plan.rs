@@ -29,6 +29,7 @@ const PRUNE_RETRY: Millis = Millis::secs(5 * 60);
 pub enum LocalWork {
     /// The backup for the request of this number.
     Deploy(RepositoryKey, u64),
+    /// Any other backup: the first, one of the night, or one that a user has requested.
     Nightly(RepositoryKey),
     Prune(RepositoryKey),
 }
@@ -53,6 +54,8 @@ pub struct LocalPlanner {
     surveyed: Option<(u64, WallMs)>,
     /// The start of each prune that has yet to succeed.
     pruned_at: BTreeMap<RepositoryKey, WallMs>,
+    /// The start of the last backup that was no deploy's. A request starts only one, even if that fails.
+    begun_at: BTreeMap<RepositoryKey, WallMs>,
 }
 
 impl LocalWork {
@@ -71,6 +74,7 @@ impl LocalPlanner {
             subjects: Vec::new(),
             surveyed: None,
             pruned_at: BTreeMap::new(),
+            begun_at: BTreeMap::new(),
         }
     }
 
@@ -88,6 +92,8 @@ impl LocalPlanner {
         let deploys = pending_deploys(state, me, store);
         let is_deploy = |work: &LocalWork| matches!(work, LocalWork::Deploy(..));
         if !deploys.is_empty() || running.iter().any(is_deploy) {
+            // A requested backup that yields begins again afterwards.
+            self.begun_at.clear();
             return plan_deploys(&deploys, running);
         }
         if !running.is_empty() {
@@ -95,14 +101,16 @@ impl LocalPlanner {
         }
         let next_survey = self.survey(state, me, now);
         self.pruned_at.retain(|key, _| store.records.get(key).is_some_and(|own| own.needs_prune));
-        // Of equal times the first wins, so a prune makes room before a backup.
-        let mut all = self.prunes(store, now);
+        self.begun_at.retain(|key, _| state.deployments.contains_key(&key.deployment));
+        // Of equal times the first wins: a user waits for a request, and a prune makes room for the night.
+        let mut all = self.requests(state, me, store, now);
+        all.extend(self.prunes(store, now));
         all.extend(self.backups(store, now));
         match all.into_iter().min_by_key(|(time, _)| *time) {
             Some((time, work)) if time <= now => {
-                if let LocalWork::Prune(key) = &work {
-                    self.pruned_at.insert(key.clone(), now);
-                }
+                let is_prune = matches!(work, LocalWork::Prune(_));
+                let starts = if is_prune { &mut self.pruned_at } else { &mut self.begun_at };
+                starts.insert(work.key().clone(), now);
                 // The data may have left the node since the last search.
                 self.surveyed = None;
                 LocalPlan { start: vec![work], ..LocalPlan::default() }
@@ -129,6 +137,29 @@ impl LocalPlanner {
         self.subjects = names.filter_map(|name| LocalSubject::find(state, me, name)).collect();
         self.surveyed = Some((state.applied_index, now));
         None
+    }
+
+    /// Returns the backups that users wait for. None begins before the time of its request by this node's
+    /// clock, because only a later attempt answers it.
+    fn requests(
+        &self,
+        state: &State,
+        me: &NodeId,
+        store: &LocalStore,
+        now: WallMs,
+    ) -> Vec<(WallMs, LocalWork)> {
+        let mut requests = Vec::new();
+        for name in state.deployments.keys() {
+            let Some(at) = state.local_backup_requested_at(name, me) else { continue };
+            let incarnation = state.incarnation_of(name).unwrap_or_default();
+            let key = RepositoryKey { deployment: name.clone(), incarnation, node: me.clone() };
+            let attempted_at = store.records.get(&key).map(|own| own.repository.attempted_at);
+            let last = attempted_at.max(self.begun_at.get(&key).copied());
+            if last < Some(at) && LocalSubject::find(state, me, name).is_some() {
+                requests.push((at.max(now), LocalWork::Nightly(key)));
+            }
+        }
+        requests
     }
 
     fn prunes(&self, store: &LocalStore, now: WallMs) -> Vec<(WallMs, LocalWork)> {

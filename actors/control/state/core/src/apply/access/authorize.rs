@@ -138,6 +138,7 @@ fn check_data(tx: &Tx<'_>, change: &DataChange) -> Result<(), Fault> {
         DataChange::BackUp { group }
         | DataChange::Cancel { group }
         | DataChange::PromoteStandby { group, .. }
+        | DataChange::BackUpLocally { group }
         | DataChange::Acknowledge { group } => require_deployments(tx, [&group.deployment]),
         DataChange::Promote(new) => require_deployments(tx, [&new.group.deployment]),
         DataChange::Move(new) => require_deployments(tx, [&new.group.deployment]),

@@ -8,10 +8,14 @@ use crate::rules::data::data_group::DataGroup;
 use crate::{State, host_of};
 use jaco_model::command::{Maintenance, Reply};
 use jaco_model::entity::{
-    AuditType, Backup, DataOperation, DataPhase, DataWork, Failures, FrequentBackups, GroupKey,
-    GroupRecord,
+    AuditType, Backup, DataOperation, DataPhase, DataWork, Deployment, Failures, FrequentBackups,
+    GroupKey, GroupRecord,
 };
+use jaco_model::local_backup::LocalBackupRequest;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
+
+/// The number of requests for a local backup that a deployment keeps for the clients that follow them.
+const LOCAL_REQUESTS_KEPT: usize = 16;
 
 pub(in crate::apply) fn start_now(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
     let group = find(tx, key)?;
@@ -21,6 +25,33 @@ pub(in crate::apply) fn start_now(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64
     check_idle(tx.state, key)?;
     let id = start(tx, &group)?;
     skip_to_now(tx, key);
+    audit(tx, AuditType::VolumeBackup, key, &[]);
+    Ok(id)
+}
+
+/// Records a request for a local backup, and returns its id. It runs no command, so it needs no privilege.
+pub(super) fn request_local(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
+    let group = find(tx, key)?;
+    if !tx.state.gets_local_backups(&group) {
+        return Err(no_target(key));
+    }
+    if tx.state.is_paused() {
+        return Err(Fault::new(
+            ErrorCode::Conflict,
+            "the cluster is paused, so it takes no backups",
+        ));
+    }
+    check_idle(tx.state, key)?;
+    let node = node_with_data(tx.state, &group)?.clone();
+    let deployment = tx.state.deployments.get(&key.deployment).ok_or_else(|| not_started(key))?;
+    let mut deployment = Deployment::clone(deployment);
+    let id = tx.unique_number();
+    let requests = &mut deployment.backup_requests;
+    if requests.len() >= LOCAL_REQUESTS_KEPT {
+        requests.remove(0);
+    }
+    requests.push(LocalBackupRequest { id, group: key.clone(), node, at: tx.now });
+    tx.state.put(deployment);
     audit(tx, AuditType::VolumeBackup, key, &[]);
     Ok(id)
 }
@@ -69,14 +100,21 @@ fn start(tx: &mut Tx<'_>, group: &DataGroup) -> Result<u64, Fault> {
     let key = &group.key;
     let backup = group.backup.as_ref().ok_or_else(|| no_target(key))?;
     tx.state.check_target_writable(&backup.to)?;
+    let node = node_with_data(tx.state, group)?;
+    Ok(begin(tx, key, &backup.to, node, DataWork::Backup(None)))
+}
+
+/// Returns the node that can back a group up now.
+fn node_with_data<'a>(state: &State, group: &'a DataGroup) -> Result<&'a NodeId, Fault> {
+    let key = &group.key;
     let node = group.node.as_ref().ok_or_else(|| not_started(key))?;
-    if tx.state.restore_locking_group(key).is_some() {
+    if state.restore_locking_group(key).is_some() {
         return Err(not_started(key));
     }
-    if !tx.state.is_alive(node) {
-        return Err(node_lost(tx.state, key, node));
+    if !state.is_alive(node) {
+        return Err(node_lost(state, key, node));
     }
-    Ok(begin(tx, key, &backup.to, node, DataWork::Backup(None)))
+    Ok(node)
 }
 
 fn no_target(key: &GroupKey) -> Fault {

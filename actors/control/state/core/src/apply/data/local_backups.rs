@@ -3,7 +3,7 @@
 //! Tested by `tests/state/data/local_backups.rs`.
 
 use crate::apply::{Tx, events};
-use crate::{LocalData, State, host_of};
+use crate::{LocalData, State};
 use jaco_model::command::NewRestore;
 use jaco_model::local_backup::{
     LOCAL_KEPT, LOCAL_TARGET, LocalBackup, LocalRepository, Omission, RepositoryKey,
@@ -81,12 +81,5 @@ pub(super) fn check_restore(state: &State, new: &NewRestore) -> Result<(), Fault
         let message = format!("{name} has no local backup {id}; it may have expired");
         return Err(Fault::new(ErrorCode::NotFound, message).about_backup().with_name(id));
     };
-    let node = &repository.key.node;
-    if state.is_alive(node) {
-        return Ok(());
-    }
-    let host = host_of(state, node);
-    let message = format!("the local backup is on {host}, which is down");
-    let hint = format!("bring {host} back, or restore from a target");
-    Err(Fault::new(ErrorCode::NodeUnreachable, message).with_host(host).with("hint", hint))
+    state.check_local_readable(repository)
 }

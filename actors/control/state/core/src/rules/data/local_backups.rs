@@ -10,7 +10,7 @@ use jaco_model::entity::{Backup, Part, PartKind, RevisionRecord, Slot};
 use jaco_model::local_backup::{Incarnation, LocalBackup, LocalRepository};
 use jaco_model::name::replica_in;
 use jaco_model::template::Task;
-use jaco_model::{DeploymentName, NodeId, Revision};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, WallMs};
 use std::path::Path;
 
 impl State {
@@ -40,6 +40,28 @@ impl State {
             let found = repository.backups.iter().rfind(|local| local.backup.id == id)?;
             Some((repository, found))
         })
+    }
+
+    /// Returns the time of the last request for a local backup of a deployment on a node.
+    pub fn local_backup_requested_at(
+        &self,
+        name: &DeploymentName,
+        node: &NodeId,
+    ) -> Option<WallMs> {
+        let requests = &self.deployments.get(name)?.backup_requests;
+        requests.iter().rfind(|request| request.node == *node).map(|request| request.at)
+    }
+
+    /// Fails while the node of a repository is down.
+    pub fn check_local_readable(&self, repository: &LocalRepository) -> Result<(), Fault> {
+        let node = &repository.key.node;
+        if self.is_alive(node) {
+            return Ok(());
+        }
+        let host = crate::host_of(self, node);
+        let message = format!("the local backup is on {host}, which is down");
+        let hint = format!("bring {host} back, or restore from a target");
+        Err(Fault::new(ErrorCode::NodeUnreachable, message).with_host(host).with("hint", hint))
     }
 
     fn kept_local_repositories(&self) -> impl Iterator<Item = &LocalRepository> {

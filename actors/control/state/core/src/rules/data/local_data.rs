@@ -29,7 +29,7 @@ pub struct LocalData {
 }
 
 impl LocalData {
-    pub(crate) fn to_omission(&self) -> Option<Omission> {
+    pub fn to_omission(&self) -> Option<Omission> {
         Some(Omission { services: self.group.services.clone(), reason: self.omission.clone()? })
     }
 }
@@ -65,6 +65,24 @@ impl State {
             }
         }
         all
+    }
+
+    /// Returns the entries of [`State::local_data`] that belong to a group or subgroup.
+    pub fn local_data_of(&self, group: &DataGroup) -> Vec<LocalData> {
+        if self.feature_level() < level::LOCAL_BACKUPS {
+            return Vec::new();
+        }
+        let mut all = self.local_data(&group.key.deployment);
+        all.retain(|data| {
+            data.group.key == group.key
+                && data.group.services.iter().any(|service| group.services.contains(service))
+        });
+        all
+    }
+
+    /// Returns true if the manifest lets local backups have some data of a group or subgroup.
+    pub fn gets_local_backups(&self, group: &DataGroup) -> bool {
+        self.local_data_of(group).iter().any(|data| data.omission.is_none())
     }
 
     /// Returns the subgroups of a project's group, and any other group whole.
