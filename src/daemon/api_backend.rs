@@ -37,6 +37,7 @@ use jaco_model::entity::{
     BackupSchedule, BackupTarget, ClusterMeta, DataOperation, EntryHost, GroupKey, Instance,
     SettingText,
 };
+use jaco_model::local_backup::RepositoryKey;
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
@@ -185,6 +186,10 @@ impl Backend for DaemonBackend {
 
     fn check_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
         Box::pin(self.volumes.clone().check_backups(target.to_owned(), group.clone()))
+    }
+
+    fn check_local_backups(&self, key: RepositoryKey) -> BoxFuture<Result<Catalog, Fault>> {
+        Box::pin(self.volumes.clone().check_local(key))
     }
 
     fn export_backup(

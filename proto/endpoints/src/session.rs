@@ -33,6 +33,9 @@ pub struct SessionQuery {
     /// from the clock of the data's host. Needs feature level 10.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub cluster_time: bool,
+    /// The target that has the backup, or `@local`. Defaults to the service's, or else to `@local`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_target: Option<String>,
     /// The node of `copy`, if several have that number, or the node that fetches the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,

@@ -23,6 +23,7 @@ mod entry;
 mod follow;
 mod frequent_backups;
 mod image;
+mod local_backup;
 mod log;
 mod node;
 mod node_condition;
@@ -69,6 +70,7 @@ pub use entry::{EntryPortsView, EntryState, EntryView, PlannedEntry};
 pub use follow::{ApproveRequest, BranchView, FollowRequest};
 pub use frequent_backups::{BackupRangeView, FrequentBackupsView};
 pub use image::{CredentialView, ImageView, PruneRequest, PrunedView, PushRequest};
+pub use local_backup::{DeployBackupState, DeployBackupView, LocalBackupsView, OmissionView};
 pub use log::{LogItem, LogLine, OutputStream};
 pub use node::{
     CapacityView, DefectView, DrainNodeRequest, DrainPlanView, LabelNodeRequest, MeshKind,

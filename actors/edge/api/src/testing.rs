@@ -34,6 +34,7 @@ use jaco_model::entity::{
     Backup, BackupSchedule, BackupTarget, DataOperation, EntryHost, GroupKey, ImagePin, Instance,
     Node, SettingText,
 };
+use jaco_model::local_backup::RepositoryKey;
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
@@ -115,6 +116,7 @@ impl TestDaemon {
                 membership,
                 state: watch::Sender::default(),
                 rpc: Rpc::new(NodeId::to_string),
+                awaits_local_backups: Arc::default(),
             },
             directory: tempfile::tempdir().unwrap(),
             hosts: Mutex::default(),
@@ -182,6 +184,11 @@ impl TestDaemon {
 
     pub(crate) fn commit(&self, command: Command) -> Result<Reply, Fault> {
         self.link.commit(command)
+    }
+
+    /// Lets new code wait for local backups, which the test then reports for its nodes.
+    pub(crate) fn await_local_backups(&self) {
+        self.link.awaits_local_backups.store(true, Ordering::Relaxed);
     }
 
     /// Changes the state without a command.
@@ -319,6 +326,13 @@ impl Backend for TestDaemon {
 
     fn check_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
         Box::pin(ready(self.catalog(group)))
+    }
+
+    fn check_local_backups(&self, key: RepositoryKey) -> BoxFuture<Result<Catalog, Fault>> {
+        let state = self.state();
+        let backups = state.local_repositories[&key].backups.iter().map(|own| own.backup.clone());
+        let notes = self.backup_notes.lock().unwrap().clone();
+        Box::pin(ready(Ok(Catalog { notes, ..Catalog::of(backups.collect()) })))
     }
 
     /// The bytes say what was exported.

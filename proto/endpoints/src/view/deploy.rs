@@ -82,7 +82,10 @@ pub struct ApplyRequest {
     /// Upgrade the data of a PostgreSQL whose image has a later major version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub upgrade_data: bool,
-    /// Accept the downtime of that upgrade.
+    /// Start new code without a local backup before it. An older daemon rejects this key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_backup: bool,
+    /// Accept the downtime of an upgrade of data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_switch: bool,
 }
@@ -106,6 +109,9 @@ pub struct PlanRequest {
     /// Plan an apply that has this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub discard_writes: bool,
+    /// Plan an apply that has this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_backup: bool,
     /// Also plan a restart of each service of which the apply would keep a container.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force_recreate: bool,
@@ -136,6 +142,12 @@ pub struct PreviewView {
     /// Omitted unless the files have a top-level `standby` or `backup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project_data: Option<PlannedProjectData>,
+    /// The local backup before the new code, if the revision has both code and data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<super::DeployBackupView>,
+    /// The data that local backups leave out, if the revision changes that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<super::OmissionView>,
 }
 
 /// The data that a project would keep on one node, with one standby and one backup.
@@ -243,6 +255,12 @@ pub struct AppliedView {
     /// The operation that `upgrade_data` or `restore_data` has started. Its switch makes the revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationView>,
+    /// The local backup before the new code, if the revision has both code and data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<super::DeployBackupView>,
+    /// The data that local backups leave out, if the revision changes that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<super::OmissionView>,
     /// Duration of the request.
     pub duration_seconds: f64,
     /// The work other than replicas that the request ends or leaves going.

@@ -178,6 +178,9 @@ pub struct RevisionView {
     /// The reason why its rollout failed: `code`, `message`, `instance`, `host` and other details.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failure: BTreeMap<String, String>,
+    /// The local backup before its new code. Omitted without new code, or without data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<super::DeployBackupView>,
     /// Image digest by service.
     #[serde(default)]
     pub digests: BTreeMap<String, String>,

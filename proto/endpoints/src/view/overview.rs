@@ -74,6 +74,9 @@ pub struct OverviewGroup {
     /// RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_backup: Option<String>,
+    /// The time of its newest local backup, which is lost with its host. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_local_backup: Option<String>,
     /// Omitted without `backup.every`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub frequent: Option<FrequentBackupsView>,

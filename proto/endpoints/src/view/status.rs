@@ -2,8 +2,8 @@
 
 use super::{
     BackupRow, CertificateView, DeploymentState, EntryPortsView, FollowView, FrequentBackupsView,
-    OperationView, OverrideView, Problem, ProblemRow, ReplicaRow, RouteRow, ScheduleView,
-    StandbyView, SurvivalView, Warning, WrittenFileRow,
+    LocalBackupsView, OperationView, OverrideView, Problem, ProblemRow, ReplicaRow, RouteRow,
+    ScheduleView, StandbyView, SurvivalView, Warning, WrittenFileRow,
 };
 use jaco_model::{entity, open_enum};
 use schemars::JsonSchema;
@@ -124,6 +124,9 @@ pub struct DeploymentRow {
     /// One for each data group that has `backup.every`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub frequent_backups: Vec<FrequentBackupsView>,
+    /// Omitted without data. They count for no verdict on the loss of a host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_backups: Option<LocalBackupsView>,
     /// Omitted with one node, without a leader, and while one of its services is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survival: Option<SurvivalView>,

@@ -69,6 +69,9 @@ pub struct DataGroupView {
     /// The target of its backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
+    /// True if it gets local backups, or still has some. Without a `target`, requests use those.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_local_backups: bool,
     /// True if the manifest asks for a standby.
     pub has_standby: bool,
     /// False for a group without files, and for the replica of a global service.
@@ -96,7 +99,7 @@ pub struct RestoreRequest {
     pub replica: Option<String>,
     /// The `deployment/service` that was backed up, if it is another one.
     pub from: Option<String>,
-    /// The name of the target. Defaults to the one to which the source is backed up.
+    /// The name of the target, or `@local`. Defaults to the source's target, or else to `@local`.
     pub target: Option<String>,
     /// The id of the backup, or its beginning. It has precedence over `at` if a backup matches.
     pub backup: Option<String>,
@@ -233,6 +236,12 @@ pub struct VolumeBackupView {
     /// In a list: the data group that has made it, if that is not the group of the list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
+    /// In a list or a plan: the node that has a local backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// In a list or a plan: the occasion of a local backup, such as `before revision 7`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
 }
 
 open_enum! {
@@ -266,6 +275,9 @@ pub struct VolumeBackupsView {
     /// The backups of `backup.every`, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ranges: Vec<BackupRangeView>,
+    /// In the list of a target: the time of the group's newest backup in `@local`. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_local_backup: Option<String>,
     /// `backup_invalid` if the repository is damaged, and doubts about the backup that a restore
     /// would take.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -5,6 +5,7 @@
 //! | `targets` | warns about the targets that a revision names |
 //! | [`forecast`] | names the backups that a lower `keep` gives up |
 //! | [`frequent`] | describes the backups of `every`, and guards the choice among them |
+//! | [`local`], [`local_views`] | list the local backups, and describe them |
 //! | `unused_backups` | keeps a new data group from starting empty beside its backups |
 //! | `first_restores` | selects the restores of `restore_from` |
 //! | `data_presence` | finds the data that these must leave alone |
@@ -17,6 +18,8 @@ pub mod forecast;
 pub mod frequent;
 mod listing;
 mod listings;
+pub mod local;
+pub mod local_views;
 mod restore;
 pub mod restore_node;
 mod saved_service;
@@ -76,7 +79,7 @@ fn query(group: &DataGroup, target: &str, purpose: ListPurpose) -> BackupQuery {
     }
 }
 
-/// Returns the services of each data group that has no backup. The volumes of an image count once
+/// Returns the services of each data group that has no target. The volumes of an image count once
 /// the service has run.
 pub(crate) fn services_without_backup(state: &State, spec: &DeploymentSpec) -> Vec<Vec<String>> {
     let declared = BTreeSet::from_iter(linked_services(spec).into_iter().map(|all| &all[0].name));

@@ -31,7 +31,7 @@ use crate::{
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::spec::{DeploymentSpec, FailureAction};
-use jaco_model::{DeploymentName, Fault};
+use jaco_model::{DeploymentName, Fault, level};
 use jaco_queries::closed_routes;
 use jaco_state::State;
 
@@ -83,6 +83,8 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
 
     let given_up = data::given_up(request, state)?;
     let mut command = command(request, spec, &pins);
+    // Below that level no backup precedes new code, so the flag has what it asks for.
+    command.no_backup &= state.feature_level() >= level::LOCAL_BACKUPS;
     findings.objections.extend(entry_size::check(&command).err());
     files::check_writes(state, &command, &mut findings);
     findings.stop_if_opposed(options)?;
@@ -157,6 +159,6 @@ fn command(request: &Request, spec: DeploymentSpec, pins: &Pins) -> ApplyDeploym
         restores: Vec::new(),
         followed: None,
         upgrade: None,
-        no_backup: false,
+        no_backup: options.no_backup,
     }
 }

@@ -39,6 +39,7 @@ pub struct Options {
     pub expected_revision: Option<Revision>,
     pub origin: Origin,
     pub no_rollback: bool,
+    pub no_backup: bool,
     pub discard_writes: bool,
     pub drop_guards: bool,
     pub share_data: bool,

@@ -5,6 +5,7 @@
 //! | `targets` | the places that hold backups |
 //! | `groups` | the data group that a request names |
 //! | `source` | the repository that a request reads |
+//! | `local` | the requests for local backups, and their checks |
 //! | `recovery_points` | the times to which a restore can go |
 //! | `restore` | the plan and the start of a restore |
 //! | `promote` | the plan and the start of a promotion |
@@ -15,6 +16,7 @@
 
 pub(crate) mod gaps;
 pub(crate) mod groups;
+mod local;
 pub(crate) mod operations;
 mod promote;
 mod recovery_points;
@@ -39,11 +41,11 @@ use jaco_endpoints::{
 };
 use jaco_model::catalog::ExportForm;
 use jaco_model::command::{Command, DataChange};
-use jaco_model::entity::{Backup, GroupKey};
+use jaco_model::entity::{Backup, GroupKey, Part};
 use jaco_model::{ErrorCode, Fault, prose};
 use jaco_queries::{lacks_backup_container, repositories_of};
 use jaco_state::State;
-use source::{Source, backup_view};
+use source::{Source, backup_view, listed_view};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -54,7 +56,10 @@ impl Handle for BackUpVolumes {
             let state = api.state()?;
             let group = groups::requested(&state, &self.name, &self.body)?;
             let Some(backup) = &group.backup else {
-                return Err(groups::no_backup(&group.key).into());
+                if !state.gets_local_backups(&group) {
+                    return Err(groups::no_backup(&state, &group).into());
+                }
+                return Ok((command(DataChange::BackUpLocally { group: group.key }), Vec::new()));
             };
             let whole = api.states.unfiltered();
             let mut warnings = Vec::new();
@@ -115,7 +120,12 @@ impl Handle for CheckVolumeBackups {
             return Err(unread.into());
         }
         for listing in found.iter_mut() {
-            listing.catalog = api.backend.check_backups(&listing.target, &listing.group).await?;
+            if listing.is_local() {
+                local::check(&api, listing).await?;
+            } else {
+                listing.catalog =
+                    api.backend.check_backups(&listing.target, &listing.group).await?;
+            }
         }
         list_view(&api, &source, found)
     }
@@ -164,8 +174,9 @@ fn list_view(api: &Api, source: &Source, found: Listings) -> ApiResult<VolumeBac
             damaged: listing.catalog.notes_of(backup).is_damaged,
             kept: reasons.remove(&backup.id),
             from: (listing.group != *group).then(|| listing.group.to_string()),
-            ..backup_view(backup)
+            ..listed_view(&state, listing, backup)
         }));
+        warnings.extend(local::unreadable(&state, listing));
         warnings.extend(damage_warning(listing, group));
     }
     if source.selection.is_none() {
@@ -180,6 +191,7 @@ fn list_view(api: &Api, source: &Source, found: Listings) -> ApiResult<VolumeBac
         target: target.clone(),
         backups,
         ranges,
+        last_local_backup: found.own.last_local.map(|time| time.to_string()),
         warnings,
     })
 }
@@ -234,15 +246,20 @@ impl Handle for ExportVolumeBackup {
         let group = &found.group;
         let contents = &backup.contents;
         check_access(&api.states.unfiltered(), &request.caller.rights, group, contents)?;
+        found.check_readable(&state, backup)?;
         let dump = query.dump || (contents.parts.is_empty() && contents.dumps().len() == 1);
         let form = if dump {
             ExportForm::Dump(find_dump(group, backup, &query.service)?)
+        } else if found.is_local() {
+            // The snapshot has the data of other groups too, which the check of access has not seen.
+            ExportForm::TarOf(contents.parts.iter().map(Part::directory).collect())
         } else if group.is_project() && source.selection.is_some() {
             ExportForm::TarOf(contents.directories())
         } else {
             ExportForm::Tar
         };
-        let bytes = api.backend.export_backup(&found.target, group, &backup.id, form).await?;
+        let repository = found.repository();
+        let bytes = api.backend.export_backup(&found.target, &repository, &backup.id, form).await?;
         let group = group.to_string();
         let target = found.target.clone();
         let is_default = query.backup.is_none() && query.at.is_none();

@@ -27,6 +27,7 @@ use crate::server::request::RequestContext;
 use crate::server::response::{ApiError, ApiResult};
 use act::Staged;
 use gather::{Gatherer, Goal};
+use jaco_api_core::backups::local_views;
 use jaco_api_core::{Facts, Options, Scenario, images, without_credentials};
 use jaco_endpoints::view::{
     AppliedView, ApplyRequest, OperationView, PlanRequest, PreviewView, ProjectFiles, ResolveImage,
@@ -76,6 +77,7 @@ async fn apply(
         expected_revision: wanted.expect_revision.map(Revision),
         origin: wanted.origin,
         no_rollback: wanted.no_rollback,
+        no_backup: wanted.no_backup,
         discard_writes: wanted.discard_writes,
         drop_guards: wanted.drop_guards,
         share_data: wanted.share_data,
@@ -139,6 +141,7 @@ async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiRes
         resolve_image: wanted.resolve_image,
         expected_revision: wanted.expect_revision.map(Revision),
         no_rollback: wanted.no_rollback,
+        no_backup: wanted.no_backup,
         discard_writes: wanted.discard_writes,
         upgrade_data: wanted.upgrade_data,
         ..Options::default()
@@ -163,6 +166,9 @@ async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiRes
         preview.plan.schedules = schedules::planned(&facts.state, spec, facts.cluster_time);
         preview.plan.warnings.extend(schedules::removals(&facts.state, spec));
         preview.plan.warnings.extend(ended_promises);
+        let announcement = local_views::planned(&facts, &decision.command);
+        preview.backup = announcement.backup;
+        preview.left_out = announcement.left_out;
         Ok::<_, Fault>(preview)
     });
     Ok(PreviewView { work, survival, ..preview.await?? })

@@ -11,6 +11,7 @@ use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field, rfc3339, unexpected_reply};
 use crate::server::target::find_deployment;
 use crate::traffic::ports::with_ports;
+use jaco_api_core::backups::local_views::{self, Announcement};
 use jaco_api_core::scale_warnings;
 use jaco_endpoints::view::{
     AppliedView, DeploymentState, DeploymentSummary, DeploymentView, RevisionView, ScaledService,
@@ -155,7 +156,9 @@ pub(crate) fn applied(
         _ => return Err(unexpected_reply()),
     };
     let status = deployment_state(api, &state, deployment);
+    let mut announcement = Announcement::default();
     if changed {
+        announcement = local_views::announce(&state, deployment, revision);
         warnings.extend(jaco_api_core::follows::hold_warning(&state, deployment));
     }
     let elapsed_ms = api.now().0.saturating_sub(started.0);
@@ -180,6 +183,8 @@ pub(crate) fn applied(
         restores: Vec::new(),
         operation,
         work: Vec::new(),
+        backup: announcement.backup,
+        left_out: announcement.left_out,
         duration_seconds: elapsed_ms as f64 / 1_000.0,
     })
 }
@@ -271,6 +276,7 @@ pub(crate) fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
         commit: record.commit.clone(),
         restored_from: record.restored_from.map(|revision| revision.0),
         failure: record.failure_details(),
+        backup: local_views::of_revision(state, record),
         digests: digests.clone(),
         images: digests,
         summary: record.summary.to_string(),

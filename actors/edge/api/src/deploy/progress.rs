@@ -140,6 +140,9 @@ fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> Activity {
         _ => shown,
     };
     let (shown, verdict) = assess_for_users(state, instance);
+    if verdict.reason().is_some_and(Fault::awaits_deploy_backup) {
+        return Activity::backing_up();
+    }
     let pull = (shown == InstanceState::Pulling).then(|| api.images.progress(instance));
     let lead = format!("{} {}", shown.as_str(), host_of(state, &instance.node));
     match (pull.flatten(), verdict.reason()) {
@@ -164,8 +167,15 @@ impl Activity {
         Activity { text, has_message: false }
     }
 
+    fn backing_up() -> Activity {
+        Activity::plain("waiting, backing up the data first".to_owned())
+    }
+
     fn explained(lead: &str, verdict: &Verdict) -> Activity {
         let Some(fault) = verdict.reason() else { return Activity::plain(lead.to_owned()) };
+        if fault.awaits_deploy_backup() {
+            return Activity::backing_up();
+        }
         Activity { text: format!("{lead} ({}): {}", fault.code, fault.message), has_message: true }
     }
 }

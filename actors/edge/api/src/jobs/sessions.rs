@@ -97,6 +97,9 @@ async fn admit(
         }
         return backup::admit(api, request, query, kind, work).await;
     }
+    if query.backup_target.is_some() {
+        return Err(invalid_field("at", "required", "backup_target needs backup or at").into());
+    }
     if let Some(number) = query.copy {
         return kept_copy::admit(api, request, query, number, kind, work).await;
     }

@@ -263,6 +263,7 @@ fn group(state: &State, group: &DataGroup) -> OverviewGroup {
         PartKind::Anonymous | PartKind::Directory => part.target.clone(),
     });
     let target = group.backup.as_ref().map(|backup| backup.to.as_str());
+    let last_local = jaco_api_core::backups::local::last_time(state, group);
     OverviewGroup {
         name: group.key.to_string(),
         parts: parts.collect(),
@@ -271,6 +272,7 @@ fn group(state: &State, group: &DataGroup) -> OverviewGroup {
         last_backup: last.map(|backup| backup.time.to_string()),
         last_size: last.map(|backup| backup.size),
         next_backup: jaco_reports::next_backup(state, group).map(|time| time.to_string()),
+        last_local_backup: last_local.map(|time| time.to_string()),
         frequent: jaco_api_core::backups::frequent::view(state, group),
         operation: operation.map(|operation| OperationKind::from(&operation.work)),
         phase: operation.map(|operation| operation.phase.into()),

@@ -202,6 +202,7 @@ pub(crate) fn deployment_row(
         moves: move_views(state, deployment),
         standbys: jaco_api_core::standbys::views(state, &deployment.name),
         frequent_backups: jaco_api_core::backups::frequent::views(state, &deployment.name),
+        local_backups: jaco_api_core::backups::local_views::status(state, &deployment.name),
         survival: None,
     };
     crate::traffic::ports::mark_row(&mut row, &deployment.name, ports);

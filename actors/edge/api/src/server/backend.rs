@@ -21,6 +21,7 @@ use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
     BackupSchedule, BackupTarget, DataOperation, EntryHost, GroupKey, Instance, SettingText,
 };
+use jaco_model::local_backup::RepositoryKey;
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, Fault, Millis, NodeId, RequestId, WallMs};
@@ -201,6 +202,9 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Lists the backups of a group after reading all their data. Damage raises the group's alert.
     fn check_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>>;
+
+    /// Like [`Backend::check_backups`], for a local repository on any node. Damage raises no alert.
+    fn check_local_backups(&self, key: RepositoryKey) -> BoxFuture<Result<Catalog, Fault>>;
 
     /// Reads the backup with this full id as a tar, or only its dump. A failure cuts the stream
     /// with an error.

@@ -9,6 +9,7 @@ use jaco_peers::rpc::Rpc;
 use jaco_state::State;
 use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 
 /// The stores' access to the state. No peer answers.
@@ -17,6 +18,8 @@ pub(super) struct Link {
     pub(super) membership: watch::Sender<Membership>,
     pub(super) state: watch::Sender<Arc<State>>,
     pub(super) rpc: Rpc,
+    /// Unless it is set, each apply has `no_backup`, because no node would take that backup.
+    pub(super) awaits_local_backups: Arc<AtomicBool>,
 }
 
 impl Link {
@@ -28,7 +31,11 @@ impl Link {
     pub(super) fn apply(&self, envelope: &Envelope) -> Result<Reply, Fault> {
         let mut state = State::clone(&self.state.borrow());
         let index = state.applied_index + 1;
-        let result = jaco_state::apply(&mut state, index, envelope).result;
+        let mut envelope = envelope.clone();
+        if !self.awaits_local_backups.load(Ordering::Relaxed) {
+            envelope.command = fixtures::without_backup(envelope.command, state.feature_level());
+        }
+        let result = jaco_state::apply(&mut state, index, &envelope).result;
         self.state.send_replace(Arc::new(state));
         result
     }

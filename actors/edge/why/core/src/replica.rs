@@ -17,6 +17,7 @@ use crate::{
     backup, data_move, failing_route, job, route_port, standby, surroundings, unclean_boot,
 };
 use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState, Replica};
+use jaco_model::new_code::{BACKUP_WAIT_MAX, DeployBackup};
 use jaco_model::prose::list;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
 use jaco_queries::is_delayed_by_node;
@@ -353,6 +354,9 @@ fn current_stage(
             let link = BrokenLink::of(fault, detail, fix);
             (Stage::of(fault), BrokenLink { label: Some(state), ..link })
         }
+        Verdict::Progressing(Some(awaited)) if awaited.awaits_deploy_backup() => {
+            (Stage::Start, waits("backing_up", backup_wait(cx, instance, awaited)))
+        }
         Verdict::Progressing(Some(awaited)) => {
             (Stage::of(awaited), waits(awaited.code.as_str(), awaited.message.clone()))
         }
@@ -376,6 +380,20 @@ fn current_stage(
             }
         },
     })
+}
+
+/// Adds to the reason of new code that waits the hosts which have yet to store their backups.
+fn backup_wait(cx: Context<'_>, instance: &Instance, reason: &Fault) -> String {
+    let Some(code) = cx.state.pending_code(&instance.deployment) else {
+        return reason.message.clone();
+    };
+    let pending = code.backups.iter().filter(|(_, backup)| **backup == DeployBackup::Pending);
+    let hosts = list(pending.map(|(node, _)| cx.host(node)));
+    format!(
+        "it {}; the local backup on {hosts} is not stored yet, and after {BACKUP_WAIT_MAX} it starts \
+         without",
+        reason.message
+    )
 }
 
 /// Returns the time and the description of a stage that the instance has passed.

@@ -32,6 +32,8 @@ pub struct Listing {
     pub may_be_misnamed: bool,
     /// Names the further repositories that have later backups, or cannot be read.
     pub rivals: Vec<Warning>,
+    /// In the list of a target, the time of the newest local backup of the same data.
+    pub last_local: Option<WallMs>,
 }
 
 impl Listing {
@@ -60,6 +62,7 @@ impl Listing {
             others: Vec::new(),
             may_be_misnamed: false,
             rivals: Vec::new(),
+            last_local: None,
         }
     }
 
@@ -110,7 +113,13 @@ impl Listing {
         if let Some(id) = id {
             let matches = self.catalog.backups.iter().filter(|backup| backup.id.starts_with(id));
             match Vec::from_iter(matches).as_slice() {
-                [only] => return Ok(only),
+                // Local backups of unchanged files have one id.
+                same @ [first, ..] if same.iter().all(|other| other.id == first.id) => {
+                    let is_in_time = |backup: &&Backup| {
+                        at.is_none_or(|at| backup.time.0 / 1_000 <= at.time.0 / 1_000)
+                    };
+                    return Ok(same.iter().copied().rfind(is_in_time).unwrap_or(*first));
+                }
                 [] if at.is_some() => {}
                 [] => return Err(self.missing(&format!(" whose id begins with {id}"))),
                 several => return Err(ambiguous(id, several.len())),
@@ -142,8 +151,14 @@ impl Listing {
         } else {
             format!("{group} with data of {}", list(&self.narrowed_to))
         };
-        let message =
-            format!("target {target} has no backup of {subject}{which}{}", instead(others));
+        let mut message = if self.is_local() {
+            format!("{subject} has no local backup{which}")
+        } else {
+            format!("target {target} has no backup of {subject}{which}{}", instead(others))
+        };
+        if let Some(time) = self.last_local {
+            message += &format!("; `--target @local` reads its local backups, the last of {time}");
+        }
         let listed = others.first().cloned().unwrap_or_else(|| group.to_string());
         let hint = format!("jaco volume backups {listed} --target {target}");
         not_found("backup", &group.to_string(), message).with("hint", hint)

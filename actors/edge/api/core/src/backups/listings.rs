@@ -10,6 +10,7 @@ use jaco_model::catalog::Selection;
 use jaco_model::entity::{Backup, GroupKey, Part, PartKind, Slot};
 use jaco_model::{Fault, ServiceName};
 use jaco_state::DataGroup;
+use std::collections::BTreeSet;
 
 /// The backups of a data group in a target, and those that its services had in other groups.
 #[derive(Debug)]
@@ -73,7 +74,9 @@ impl Listings {
         let mut positions = Vec::new();
         for (position, listing) in self.iter().enumerate() {
             let matches = listing.catalog.backups.iter().filter(|backup| backup.id.starts_with(id));
-            positions.extend(matches.map(|_| position));
+            // Local backups of unchanged files have one id.
+            let ids = BTreeSet::from_iter(matches.map(|backup| &backup.id));
+            positions.extend(ids.into_iter().map(|_| position));
         }
         if positions.len() > 1 {
             return Err(ambiguous(id, positions.len()));

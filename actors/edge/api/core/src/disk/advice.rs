@@ -260,6 +260,11 @@ impl Adviser<'_> {
     }
 
     fn store(&self, name: &str, path: &str) -> DiskItem {
+        if name == "local-backups" {
+            let detail = "the local backups of this node's data; JACO keeps them for a week within a \
+                          fifth of the disk, and removes them when it fills; `backup: false` ends them";
+            return item(Kind::Backups, path, None, detail);
+        }
         let mut free = None;
         let detail = match name {
             "raft" => "the Raft log and its snapshots, which JACO keeps small; never delete them",

@@ -4,7 +4,7 @@ use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field};
 use crate::server::target::{find_deployment, find_service};
-use jaco_api_core::backups::is_scratch_space;
+use jaco_api_core::backups::{is_scratch_space, local};
 use jaco_api_core::moves::is_taken_along;
 use jaco_endpoints::ListDataGroups;
 use jaco_endpoints::view::{DataGroupView, DataGroupsView, GroupRequest};
@@ -41,6 +41,7 @@ fn view(state: &State, group: &DataGroup) -> DataGroupView {
         services: group.services.iter().map(ToString::to_string).collect(),
         node: group.node.as_ref().map(|node| host_of(state, node)),
         target: group.backup.as_ref().map(|backup| backup.to.clone()),
+        has_local_backups: local::has_backups(state, group),
         has_standby: group.standby.is_some(),
         moves_with_deployment: is_taken_along(state, group),
     }
@@ -114,12 +115,16 @@ fn no_project_group(deployment: &DeploymentName) -> Fault {
     Fault::new(ErrorCode::NotFound, message).about_data().with_name(deployment).with("hint", hint)
 }
 
-pub(super) fn no_backup(group: &GroupKey) -> Fault {
-    let place = group.owner().place_in_file();
-    invalid_field("backup", "required", format!("{group} has no backup configured"))
-        .about_backup()
-        .with(
-            "hint",
-            format!("give the {place} `x-jaco: {{backup: {{to: TARGET}}}}`, and apply it"),
-        )
+/// Builds the error for a group that has no target, and gets no local backups.
+pub(super) fn no_backup(state: &State, group: &DataGroup) -> Fault {
+    let place = group.key.owner().place_in_file();
+    let mut message = format!("{} has no backup configured", group.key);
+    // The entry of a group's source code precedes that of its data.
+    if let Some(reason) = state.local_data_of(group).pop().and_then(|data| data.omission) {
+        message += &format!(", and local backups leave it out, because {reason}");
+    }
+    invalid_field("backup", "required", message).about_backup().with(
+        "hint",
+        format!("give the {place} `x-jaco: {{backup: {{to: TARGET}}}}`, and apply it"),
+    )
 }

@@ -2,12 +2,13 @@
 
 use super::gaps;
 use super::source::backup_view;
-use super::{command, groups};
+use super::{command, groups, local};
 use crate::data::moves;
 use crate::server::cluster_handle::Cluster;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, not_found, rfc3339, unexpected_reply};
+use jaco_api_core::backups::local::find_request;
 use jaco_endpoints::view::{
     DataUpgradeView, ForgottenView, GroupRequest, OperationKind, OperationView, Warning,
 };
@@ -25,8 +26,15 @@ impl Handle for GetOperation {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
         let id: u64 = self.id.parse().map_err(|_| unknown(&self.id))?;
         // The client may have come from a node that is ahead of this one.
-        let is_unknown = !api.state()?.data_operations.contains_key(&id);
-        let state = api.read(is_unknown).await?;
+        let seen = api.state()?;
+        let is_known = seen.data_operations.contains_key(&id) || find_request(&seen, id).is_some();
+        let state = api.read(!is_known).await?;
+        if let Some(view) = local::request_view(&state, id) {
+            return match api.missing_leader() {
+                Some(fault) if !view.ended => Err(fault.into()),
+                Some(_) | None => Ok(view),
+            };
+        }
         let operation = state.data_operations.get(&id).ok_or_else(|| unknown(&self.id))?;
         // A node that is cut off would show the same phase forever.
         if !operation.phase.has_ended()
@@ -113,6 +121,9 @@ pub(crate) fn replied(
 ) -> ApiResult<OperationView> {
     let Reply::Operation { id } = reply else { return Err(unexpected_reply()) };
     let state = cluster.state()?;
+    if let Some(view) = local::request_view(&state, *id) {
+        return Ok(view);
+    }
     let operation = state.data_operations.get(id).ok_or_else(|| unknown(&id.to_string()))?;
     let mut view = view(&state, operation);
     warnings.append(&mut view.warnings);

@@ -69,6 +69,7 @@ fn recovery_point(
     // As in a restore, the rows of a whole project must not be later than its files.
     let is_service = GroupOwner::named(service) != GroupOwner::Project;
     let selected = listing.select_with_replay(None, Some(at), |_| is_service)?;
+    listing.check_readable(state, selected.backup)?;
     let mut view = RecoveryPointView { at: at.time.0, ..RecoveryPointView::default() };
     match selected.check_time() {
         Ok(warnings) => {

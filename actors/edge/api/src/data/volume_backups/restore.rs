@@ -1,6 +1,6 @@
 //! Plans and starts a restore: selects the backup and the node, and says what differs.
 
-use super::source::{Source, backup_view};
+use super::source::{Source, listed_view};
 use super::{command, gaps, groups, switch};
 use crate::access::caller::Caller;
 use crate::cluster::nodes::find_node;
@@ -65,6 +65,7 @@ async fn plan(
     let selected = found.select_with_replay(wanted, at, |_| service.is_some())?;
     let backup = selected.backup.clone();
     check_access(&state, &caller.rights, &found.group, &backup.contents)?;
+    found.check_readable(&state, &backup)?;
     let mut doubts = selected.check_time()?;
     doubts.extend(selected.outdated(&state, source.key()));
     let commits_until = selected.commits_until();
@@ -86,7 +87,7 @@ async fn plan(
         from: found.group.to_string(),
         target: found.target.clone(),
         node: host_of(&state, &node),
-        backup: backup_view(&backup),
+        backup: listed_view(&state, &found, &backup),
         commits_until: commits_until.map(|until| until.to_string()),
         restart: switch::restart_plan(api, &state, &group, data_as_of, request.skip_jobs).await,
         warnings: image_warnings(&state, &subject, &backup),
@@ -95,8 +96,8 @@ async fn plan(
     view.warnings.extend(found.doubts(&backup, is_default).into_iter().chain(doubts));
     let new = NewRestore {
         group: group.key.clone(),
+        from: found.repository(),
         target: found.target,
-        from: found.group,
         backup,
         node,
         options: RestoreOptions { skips_jobs: request.skip_jobs, overwrites: request.overwrite },

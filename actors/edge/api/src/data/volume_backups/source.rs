@@ -5,14 +5,15 @@ use crate::access::caller::Caller;
 use crate::server::cluster_handle::Cluster;
 use crate::server::response::{ApiResult, rfc3339};
 use jaco_api_core::backups::{
-    At, Listing, Listings, earlier_keys, find_target, replica_of, selection_of,
+    At, Listing, Listings, earlier_keys, find_target, local, replica_of, selection_of,
 };
 use jaco_endpoints::view::VolumeBackupView;
 use jaco_model::catalog::{Catalog, Catalogs, Selection};
 use jaco_model::entity::{Backup, GroupKey};
+use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_queries::repositories_of;
-use jaco_state::{DataGroup, State};
+use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,8 @@ use std::time::Duration;
 pub(crate) struct Source {
     target: String,
     key: GroupKey,
+    /// The group or subgroup, if it is deployed.
+    group: Option<DataGroup>,
     /// The keys that the group has while another of its services has `backup`.
     other_keys: Vec<GroupKey>,
     /// For a project's group the keys of its members, and for any other that of the project's.
@@ -37,6 +40,7 @@ impl Source {
         if service != GroupKey::PROJECT {
             source.selection = Some(selection_of(&group));
         }
+        source.group = Some(group);
         source
     }
 
@@ -46,6 +50,7 @@ impl Source {
         let mut source = Source {
             target: target.to_owned(),
             key: key.clone(),
+            group: None,
             other_keys: Vec::new(),
             earlier_keys: earlier_keys(key, services),
             selection: None,
@@ -71,7 +76,8 @@ impl Source {
         Ok(Source::of_services(&key, std::slice::from_ref(&key.service), target))
     }
 
-    /// Returns the source for a service. With a `target`, the service need not be deployed.
+    /// Returns the source for a service. With a `target`, the service need not be deployed. Without one,
+    /// it is the group's own target, or else its local backups.
     pub(crate) fn named(
         cluster: &Cluster,
         deployment: &str,
@@ -83,8 +89,10 @@ impl Source {
         match (groups::find(&state, deployment, service, replica), target) {
             (Ok(group), _) => {
                 let own = group.backup.as_ref().map(|backup| backup.to.as_str());
-                let Some(target) = target.or(own) else {
-                    return Err(with_target_hint(groups::no_backup(&group.key)).into());
+                let target = match target.or(own) {
+                    Some(target) => target,
+                    None if local::has_backups(&state, &group) => LOCAL_TARGET,
+                    None => return Err(with_target_hint(groups::no_backup(&state, &group)).into()),
                 };
                 if group.key.is_project() && replica.is_some() {
                     return Source::literal(deployment, service, replica, target);
@@ -110,6 +118,11 @@ impl Source {
         wanted: Option<&str>,
     ) -> Result<Listings, Fault> {
         let state = cluster.states.unfiltered();
+        if self.target == LOCAL_TARGET {
+            let catalog = self.local_catalog(&state);
+            let own = listing(cluster, self.target.clone(), self.key.clone(), catalog);
+            return Ok(Listings { own, earlier: Vec::new() });
+        }
         find_target(&state, &self.target)?;
         state.check_target_reach(
             &caller.rights,
@@ -123,7 +136,20 @@ impl Source {
             let own = listing(cluster, self.target.clone(), self.key.clone(), catalog);
             return Ok(Listings { own, earlier: Vec::new() });
         }
-        self.listings(&Repositories::read(cluster, &self.target, [self], None).await)
+        let repositories = Repositories::read(cluster, &self.target, [self], None).await;
+        let mut listings = self.listings(&repositories)?;
+        let last_local = self.local_catalog(&state).backups.last().map(|backup| backup.time);
+        listings.iter_mut().for_each(|listing| listing.last_local = last_local);
+        Ok(listings)
+    }
+
+    fn local_catalog(&self, state: &State) -> Catalog {
+        match &self.group {
+            Some(group) => local::catalog_of_group(state, group),
+            None => {
+                local::catalog_of_services(state, &self.key.deployment, self.selection.as_ref())
+            }
+        }
     }
 
     /// Limits a source that is a whole project to some services. The earlier repositories of the
@@ -271,6 +297,16 @@ fn with_target_hint(fault: Fault) -> Fault {
     fault.with("hint", "--target NAME reads the backups that a target has from earlier")
 }
 
+/// Like [`backup_view`], with the host and the cause of a local backup.
+pub(super) fn listed_view(state: &State, listing: &Listing, backup: &Backup) -> VolumeBackupView {
+    let repository = listing.local_repository(state, backup);
+    VolumeBackupView {
+        host: repository.map(|repository| host_of(state, &repository.key.node)),
+        cause: repository.map(|repository| local::cause(state, repository, backup)),
+        ..backup_view(backup)
+    }
+}
+
 pub(super) fn backup_view(backup: &Backup) -> VolumeBackupView {
     let contents = &backup.contents;
     let dumps = contents.dumps();
@@ -288,5 +324,7 @@ pub(super) fn backup_view(backup: &Backup) -> VolumeBackupView {
         damaged: false,
         kept: None,
         from: None,
+        host: None,
+        cause: None,
     }
 }

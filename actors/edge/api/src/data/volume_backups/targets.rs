@@ -9,6 +9,7 @@ use jaco_endpoints::view::{AddTargetRequest, AddedTargetView, RemovedView, Targe
 use jaco_endpoints::{AddBackupTarget, ListBackupTargets, RemoveBackupTarget};
 use jaco_model::command::DataChange;
 use jaco_model::entity::{BackupTarget, ClusterBackup, Node, NodeStatus};
+use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault, NodeId, RequestId};
 use jaco_state::{DataGroup, State};
@@ -84,12 +85,22 @@ impl Handle for AddBackupTarget {
 impl Handle for RemoveBackupTarget {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedView> {
         let prepare = async {
+            check_not_local(&self.name)?;
             let name = find_target(&*api.state()?, &self.name)?.name.clone();
             Ok((command(DataChange::RemoveTarget { name }), ()))
         };
         api.write(&request, prepare).await?;
         Ok(RemovedView { name: self.name })
     }
+}
+
+fn check_not_local(name: &str) -> Result<(), Fault> {
+    if name != LOCAL_TARGET {
+        return Ok(());
+    }
+    let message = format!("{name} stands for the local backups, and cannot be added or removed");
+    let hint = "every node takes them; `x-jaco: {backup: false}` turns them off";
+    Err(invalid_field("name", "conflict", message).with("hint", hint))
 }
 
 fn append_only_warning(name: &str) -> Warning {
@@ -104,6 +115,7 @@ fn users<'a>(state: &'a State, target: &'a str) -> impl Iterator<Item = DataGrou
 
 /// Refuses a name that no manifest could use, and what the state machine would refuse.
 fn check_new(api: &Api, request: &AddTargetRequest) -> ApiResult<()> {
+    check_not_local(&request.name)?;
     if !groups::is_plain_name(&request.name) || request.name.len() > NAME_MAX_BYTES {
         // The name is not repeated, because it may be a URL with a password.
         let message =

@@ -126,8 +126,8 @@ impl Choice {
 
     fn into_extraction(self, mounts: Vec<SavedMount>) -> Extraction {
         Extraction {
+            group: self.found.repository(),
             target: self.found.target,
-            group: self.found.group,
             backup: self.backup.id,
             replay: self.replay,
             id_shift: self.backup.contents.id_shift,
@@ -148,14 +148,17 @@ async fn choose_backup(
     // The replicas of a project's member share its backups.
     let replica = query.index.map(|index| index.to_string());
     let replica = if group.key.is_project() { None } else { replica.as_deref() };
-    let source = Source::named(api, deployment.as_str(), service.name.as_str(), replica, None)?;
+    let target = query.backup_target.as_deref();
+    let source = Source::named(api, deployment.as_str(), service.name.as_str(), replica, target)?;
     let id = query.backup.as_deref();
     let found = source.list(api, &request.caller, deployment, id).await?;
     let at = At::of_request(query.at, query.cluster_time);
     let found = source.choose(found, id, at)?;
     let selected = found.select_with_replay(id, at, needs_replay)?;
     let contents = &selected.backup.contents;
-    check_access(&api.states.unfiltered(), &request.caller.rights, &found.group, contents)?;
+    let state = api.states.unfiltered();
+    check_access(&state, &request.caller.rights, &found.group, contents)?;
+    found.check_readable(&state, selected.backup)?;
     let mut warnings = found.doubts(selected.backup, false);
     warnings.extend(selected.check_time()?);
     let backup = found.fitted_to(selected.backup, group);

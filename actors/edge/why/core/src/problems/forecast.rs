@@ -156,7 +156,7 @@ fn awaits_cluster_grace(state: &State, name: &DeploymentName) -> bool {
 fn is_lasting(fault: &Fault, is_recreated: bool) -> bool {
     match fault.code {
         ErrorCode::DependsOnUnmet => false,
-        ErrorCode::VolumeWaiting => !is_recreated,
+        ErrorCode::VolumeWaiting => !is_recreated && !fault.awaits_deploy_backup(),
         _ => !fault.is_timed_wait(),
     }
 }
