@@ -6,6 +6,7 @@ use crate::wait::{self, Pace, Waiter};
 use crate::{Format, Globals, Outcome};
 use jaco_endpoints::GetOperation;
 use jaco_endpoints::view::{OperationKind, OperationPhase, OperationView, VolumeBackupView};
+use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 
@@ -43,9 +44,13 @@ pub(crate) fn watch(globals: &Globals, client: &Client, operation: &mut Operatio
         Ok(())
     };
     show(Observation::Operation(operation))?;
-    let OperationView { kind, group, .. } = &*operation;
+    let OperationView { kind, group, target, .. } = &*operation;
     let verb = if *kind == OperationKind::Promotion { "restore" } else { kind.as_str() };
-    let way_on = format!("The {kind} continues; end it with: jaco volume {verb} {group} --cancel");
+    let way_on = if *kind == OperationKind::Backup && target == LOCAL_TARGET {
+        format!("The backup continues; `jaco volume backups {group}` lists it once it is stored")
+    } else {
+        format!("The {kind} continues; end it with: jaco volume {verb} {group} --cancel")
+    };
     wait::or_leave(client, poll(client, operation, show), &way_on)
 }
 

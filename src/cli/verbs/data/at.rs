@@ -58,6 +58,14 @@ pub(crate) fn flag_of_past(
     }
 }
 
+/// Rejects a `--target` of `cp` or `run` that would have no effect.
+pub(crate) fn check_target(target: Option<&str>, at: Option<&str>) -> Result<(), Failure> {
+    if target.is_some() && at.is_none() {
+        return Err(Failure::usage("--target needs --at"));
+    }
+    Ok(())
+}
+
 fn parse_at(text: &str, now: u64) -> Result<At, Failure> {
     let is_hex = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let id = Some(text.to_ascii_lowercase());

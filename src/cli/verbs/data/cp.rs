@@ -9,7 +9,7 @@ mod transfer;
 mod unpack;
 mod upload;
 
-use super::at::{At, flag_of_past};
+use super::at::{At, check_target, flag_of_past};
 use crate::connect::client::Client;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
@@ -41,6 +41,9 @@ pub(crate) struct Cp {
     /// 2026-01-31T12:00 or an age such as 3h
     #[argh(option, arg_name = "TIME_OR_ID")]
     at: Option<String>,
+    /// with --at, read this backup target, or @local, instead of the service's own
+    #[argh(option, arg_name = "TARGET")]
+    target: Option<String>,
     /// with --copy, the node of the copy, if several nodes have that number; with --at, the node that
     /// fetches the files
     #[argh(option, arg_name = "NODE")]
@@ -72,6 +75,7 @@ pub(crate) fn run(globals: &Globals, verb: &Cp) -> Outcome {
         return Err(Failure::usage("--all needs a local file or directory as SRC, and no --index"));
     }
     let flag_of_past = flag_of_past(verb.copy, verb.at.as_deref())?;
+    check_target(verb.target.as_deref(), verb.at.as_deref())?;
     if let Some(flag) = flag_of_past
         && is_upload
     {
@@ -89,6 +93,7 @@ pub(crate) fn run(globals: &Globals, verb: &Cp) -> Outcome {
         copy: verb.copy,
         backup: at.id,
         at: at.time,
+        backup_target: verb.target.clone(),
         cluster_time: at.is_cluster_time,
         node: verb.node.clone(),
         ready: false,

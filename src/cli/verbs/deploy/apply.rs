@@ -67,6 +67,9 @@ with_input_flags! {
         /// if the rollout fails, pause it instead of rolling back
         #[argh(switch)]
         no_rollback: bool,
+        /// start new code at once, without a local backup of the data before it
+        #[argh(switch)]
+        no_backup: bool,
         /// build the image of every service that has a `build` section, not only the missing images
         #[argh(switch)]
         build: bool,
@@ -119,6 +122,7 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
         expect_revision: verb.expect_revision,
         resolve_image: for_cluster(&client, resolve_image)?,
         no_rollback: verb.no_rollback,
+        no_backup: verb.no_backup && has_local_backups(&client)?,
         share_data: false,
         discard_writes: verb.discard_writes,
         restore_from: verb.restore_from.clone(),
@@ -176,6 +180,7 @@ fn preview(
         expect_revision: verb.expect_revision,
         no_rollback: verb.no_rollback,
         discard_writes: verb.discard_writes,
+        no_backup: verb.no_backup && has_local_backups(&client)?,
         force_recreate: verb.force_recreate,
         upgrade_data: verb.upgrade_data,
     };
@@ -248,6 +253,12 @@ pub(crate) fn for_cluster(client: &Client, wanted: ResolveImage) -> Result<Resol
     let features = client.recent_cluster()?.features;
     let keeps_images = features.is_some_and(|features| features.level >= level::KEPT_IMAGES);
     Ok(if keeps_images { wanted } else { ResolveImage::Always })
+}
+
+/// Returns false for a cluster that takes no backup before new code. Its daemons may reject `no_backup`.
+fn has_local_backups(client: &Client) -> Result<bool, Failure> {
+    let features = client.recent_cluster()?.features;
+    Ok(features.is_some_and(|features| features.level >= level::LOCAL_BACKUPS))
 }
 
 /// Parses `--resolve-image`, or `--pull`, which overrides it.

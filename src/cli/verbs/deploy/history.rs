@@ -1,7 +1,7 @@
 //! `jaco history`: lists the retained revisions of a deployment.
 
 use crate::connect::client::Client;
-use crate::output::{Table, short_time, show, state};
+use crate::output::{Table, local_backups, paragraphs, short_time, show, state};
 use crate::wait::failed_revision;
 use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
@@ -39,7 +39,10 @@ fn list(globals: &Globals, client: &Client, name: &str) -> Outcome {
         .piped_only(&["USER"]);
     let failures =
         revisions.iter().map(|revision| failed_revision::text(globals, &revision.failure));
-    show(globals, &revisions, || table.fit(globals.width()) + &failures.collect::<String>());
+    let backups = paragraphs(globals, &local_backups::history(&revisions));
+    show(globals, &revisions, || {
+        table.fit(globals.width()) + &backups + &failures.collect::<String>()
+    });
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use super::apply::positions::place_in_files;
 use super::apply::{for_cluster, questions, resolve_image};
 use crate::build::{MissingImage, WhenMissing};
 use crate::connect::client::Client;
-use crate::output::{guards, overrides, standbys, work};
+use crate::output::{guards, local_backups, overrides, standbys, work};
 use crate::output::{list, notice, show};
 use crate::project::input_flags::with_input_flags;
 use crate::project::manifest::{Checked, load_valid, warn_from_server};
@@ -190,12 +190,19 @@ pub(crate) fn text(preview: &PreviewView) -> String {
         + &list("Routes", plan.routes.iter().map(route_line))
         + &preview.project_data.as_ref().map(project_data_line).unwrap_or_default()
         + &without_backup(&plan.without_backup)
+        + &local_backup_lines(preview)
         + &list("Standbys", plan.promotions.iter().map(standbys::promotion_line))
         + &list("Entry", preview.entry.iter().map(entry_line))
         + &replica_changes(plan)
         + &preview.survival.as_ref().map(survival::planned).unwrap_or_default()
         + &work::preview(&preview.work)
         + &objections.iter().map(objection_line).collect::<String>()
+}
+
+fn local_backup_lines(PreviewView { backup, left_out, .. }: &PreviewView) -> String {
+    let mut lines = local_backups::announcement(backup.as_ref(), left_out);
+    lines.extend(backup.iter().flat_map(local_backups::gaps));
+    lines.into_iter().map(|line| line + "\n").collect()
 }
 
 fn project_data_line(data: &PlannedProjectData) -> String {
@@ -223,13 +230,13 @@ fn objection_line(objection: &Fault) -> String {
     }
 }
 
-/// Names the data groups without a backup in one line.
+/// Names the data groups without a target in one line.
 fn without_backup(groups: &[Vec<String>]) -> String {
     if groups.is_empty() {
         return String::new();
     }
     let names = Vec::from_iter(groups.iter().map(|services| services.join("+"))).join(", ");
-    format!("Data without a backup: {names} (see x-jaco.backup)\n")
+    format!("Data without a backup target: {names} (see x-jaco.backup)\n")
 }
 
 fn route_line(change: &RouteChange) -> String {
@@ -390,7 +397,7 @@ mod tests {
     fn data_without_a_backup_takes_one_line() {
         let groups = vec![vec!["db".to_owned()], vec!["web".to_owned(), "worker".to_owned()]];
         let plan = PlanView { without_backup: groups, ..PlanView::default() };
-        let line = "Data without a backup: db, web+worker (see x-jaco.backup)";
+        let line = "Data without a backup target: db, web+worker (see x-jaco.backup)";
         assert_eq!(
             text(&PreviewView { plan, ..PreviewView::default() }),
             format!("{line}\nNo changes\n")

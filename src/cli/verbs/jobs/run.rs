@@ -8,7 +8,7 @@ use crate::connect::stdio::Input;
 use crate::output::{notice, one_line, show};
 use crate::project::Project;
 use crate::project::upload;
-use crate::verbs::data::at::{At, flag_of_past};
+use crate::verbs::data::at::{At, check_target, flag_of_past};
 use crate::wait::progress::parse_timeout;
 use crate::wait::runs;
 use crate::wait::{Pace, Waiter};
@@ -63,6 +63,9 @@ pub(crate) struct Run {
     /// unless you pass --entrypoint
     #[argh(option, arg_name = "TIME_OR_ID")]
     at: Option<String>,
+    /// with --at, read this backup target, or @local, instead of the service's own
+    #[argh(option, arg_name = "TARGET")]
+    target: Option<String>,
     /// with --copy or --at, use the data of the replica with this number, counted from 0
     #[argh(option, arg_name = "N")]
     index: Option<u32>,
@@ -130,6 +133,7 @@ impl Run {
 pub(crate) fn run(globals: &Globals, verb: Run) -> Outcome {
     conclude(globals, |client| {
         let input = Input::choose(verb.no_input);
+        check_target(verb.target.as_deref(), verb.at.as_deref())?;
         if let Some(flag) = flag_of_past(verb.copy, verb.at.as_deref())? {
             return run_on_past(globals, client, verb, flag, input);
         }
@@ -171,6 +175,7 @@ fn run_on_past(
         copy: verb.copy,
         backup: at.id,
         at: at.time,
+        backup_target: verb.target,
         cluster_time: at.is_cluster_time,
         node: verb.node,
         ready: false,

@@ -101,6 +101,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     text += &paragraphs(globals, &super::survival::section(&view.deployments));
     let now = jaco_model::WallMs(crate::time::now());
     text += &paragraphs(globals, &crate::output::frequent_backups::section(&view.deployments, now));
+    text += &paragraphs(globals, &crate::output::local_backups::section(&view.deployments));
     text += &paragraphs(globals, &problem_section("Diverged copies", &view.diverged_copies));
     text += &paragraphs(globals, &written_files(&view.written_files));
     text += &backups(globals, &view.backups);

@@ -7,7 +7,7 @@ use crate::output::{Table, frequent_backups, notice, short_id, show};
 use crate::verbs::deploy::apply::print_warning;
 use crate::verbs::observe::stats::size;
 use crate::wait::operations;
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
     AcknowledgedView, CaptureMethod, ForgottenView, OperationView, VolumeBackupView,
@@ -55,7 +55,8 @@ pub(super) struct Backups {
     /// service
     #[argh(option, arg_name = "N")]
     replica: Option<String>,
-    /// read this backup target instead of the one that the service names in `backup.to`
+    /// read this backup target, or @local for the local backups (default: the service's
+    /// `backup.to`, or else @local)
     #[argh(option, arg_name = "TARGET")]
     target: Option<String>,
     /// also read all data of the backups, and fail if any is missing or damaged
@@ -74,7 +75,10 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome 
             client.call(CancelVolumeBackup { name, body })
         });
     }
-    subject.run(globals, |globals, subject| {
+    subject.run(globals, |globals, mut subject| {
+        if !verb.acknowledge {
+            subject.merge_local_groups(globals);
+        }
         for_each(globals, subject.into_backed_up(globals), |group| {
             if verb.acknowledge {
                 acknowledge(globals, client, group)
@@ -170,6 +174,11 @@ fn list_group(
         let ranges = frequent_backups::table(globals, &view.group, &view.ranges);
         if view.backups.is_empty() { ranges } else { format!("{backups}\n{ranges}") }
     });
+    if let Some(time) = &view.last_local_backup
+        && globals.output == Format::Table
+    {
+        notice(globals, &local_hint(&view, time));
+    }
     let (mut damage, warnings): (Vec<_>, Vec<_>) = view
         .warnings
         .iter()
@@ -186,6 +195,14 @@ fn list_group(
         );
     }
     Ok(())
+}
+
+/// Points from the list of a target to the local backups, of which the last is of `time`.
+fn local_hint(view: &VolumeBackupsView, time: &str) -> String {
+    let ends = view.ranges.iter().map(|range| &range.to);
+    let mut times = view.backups.iter().map(|backup| &backup.time).chain(ends);
+    let which = if times.all(|own| own.as_str() < time) { "a later one" } else { "the last" };
+    format!("--target @local lists the local backups of {}, with {which} of {time}", view.group)
 }
 
 fn table(globals: &Globals, view: &VolumeBackupsView, is_one_of_several: bool) -> String {
@@ -205,6 +222,11 @@ fn table(globals: &Globals, view: &VolumeBackupsView, is_one_of_several: bool) -
     }
     if is_one_of_several || has_other_source {
         table = table.column("OF", |backup| backup.from.as_ref().unwrap_or(&view.group).clone());
+    }
+    if backups.iter().any(|backup| backup.host.is_some()) {
+        table = table
+            .optional("HOST", |backup| backup.host.clone())
+            .optional("CAUSE", |backup| backup.cause.clone());
     }
     if backups.iter().any(|backup| backup.kept.is_some()) {
         table = table.optional("KEPT", kept);

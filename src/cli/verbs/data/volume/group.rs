@@ -11,6 +11,7 @@ use jaco_endpoints::view::{DataGroupView, DataGroupsView, GroupRequest, Operatio
 use jaco_model::entity::GroupKey;
 use jaco_model::name::is_deployment_name;
 use jaco_model::{ErrorCode, Fault};
+use std::collections::BTreeMap;
 
 /// The data that the argument of a verb names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,6 +109,23 @@ impl Subject {
         as_list(globals, |globals| verb(globals, self))
     }
 
+    /// Leaves on each node one group without a target, because its local backup has the others too.
+    pub(super) fn merge_local_groups(&mut self, globals: &Globals) {
+        let Subject::Deployment { groups, .. } = self else { return };
+        let mut first_on_node = BTreeMap::new();
+        groups.retain(|group| {
+            if group.target.is_some() || !group.has_local_backups {
+                return true;
+            }
+            let first = first_on_node.entry(group.node.clone()).or_insert(group.group.clone());
+            let is_first = *first == group.group;
+            if !is_first {
+                notice(globals, &format!("{} shares its local backups with {first}", group.group));
+            }
+            is_first
+        });
+    }
+
     pub(super) fn into_groups(self) -> Vec<Group> {
         match self {
             Subject::Service(group) => vec![group],
@@ -117,14 +135,16 @@ impl Subject {
         }
     }
 
-    /// Returns the groups that have a `backup`, and names the others. If none has, it returns the
-    /// first, for which the server says what to do.
+    /// Returns the groups that have a `backup` or local backups, and names the others. If none has, it
+    /// returns the first, for which the server says what to do.
     pub(super) fn into_backed_up(mut self, globals: &Globals) -> Vec<Group> {
         if let Subject::Deployment { groups, .. } = &mut self {
-            if groups.iter().all(|group| group.target.is_none()) {
+            let is_unsaved =
+                |group: &DataGroupView| group.target.is_none() && !group.has_local_backups;
+            if groups.iter().all(is_unsaved) {
                 groups.truncate(1);
             } else {
-                for skipped in groups.extract_if(.., |group| group.target.is_none()) {
+                for skipped in groups.extract_if(.., |group| is_unsaved(group)) {
                     notice(globals, &format!("Skipping {}, which has no `backup`", skipped.group));
                 }
             }

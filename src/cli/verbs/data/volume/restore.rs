@@ -34,7 +34,8 @@ pub(super) struct Restore {
     /// restore a backup of this other service or deployment, such as shop/db or shop/
     #[argh(option, arg_name = "SERVICE")]
     from: Option<String>,
-    /// read this backup target instead of the one that the service names in `backup.to`
+    /// read this backup target, or @local for the local backups (default: the service's
+    /// `backup.to`, or else @local)
     #[argh(option, arg_name = "TARGET")]
     target: Option<String>,
     /// put the data on this node, and run the service there

@@ -2,10 +2,11 @@
 
 use crate::connect::client::Client;
 use crate::output::{eprint_line, notice, print, show};
-use crate::output::{guards, overrides};
+use crate::output::{guards, local_backups, overrides};
 use crate::wait::progress::{is_closed_port, wait_for, watch};
 use crate::{Failure, Format, Globals, Outcome};
-use jaco_endpoints::view::{AppliedView, RollbackView, WaitFor};
+use jaco_endpoints::GetHistory;
+use jaco_endpoints::view::{AppliedView, DeployBackupState, RollbackView, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 
 /// Prints the result and follows the rollout, unless `limit` is `None` (`--detach`).
@@ -27,6 +28,8 @@ pub(crate) fn finish(
         if is_table {
             notice(globals, &format!("Status: {}", applied.status));
         }
+    } else {
+        print_backup_gaps(globals, &applied);
     }
     if !is_table {
         show(globals, &applied, String::new);
@@ -61,6 +64,8 @@ fn watch_rollout(
         }
         applied.warnings.push(warning);
     }
+    update_backup(client, applied);
+    print_backup_gaps(globals, applied);
     let Some(error) = ended.error else { return Ok(code) };
     if globals.output == Format::Table {
         return Err(error.into());
@@ -73,6 +78,26 @@ fn watch_rollout(
         applied.rollback = Some(RollbackView { restored_revision, reason: error });
     }
     Ok(code)
+}
+
+/// Fetches the outcome of a backup that was pending. The result of the rollout does not depend on it.
+fn update_backup(client: &Client, applied: &mut AppliedView) {
+    if applied.backup.as_ref().is_none_or(|backup| backup.state != DeployBackupState::Pending) {
+        return;
+    }
+    let history = client.call_once(GetHistory { name: applied.deployment.clone() });
+    let mut revisions = history.unwrap_or_default().into_iter();
+    if let Some(own) = revisions.find(|revision| revision.revision == applied.revision) {
+        applied.backup = own.backup;
+    }
+}
+
+fn print_backup_gaps(globals: &Globals, applied: &AppliedView) {
+    if globals.output == Format::Table {
+        for line in applied.backup.iter().flat_map(local_backups::gaps) {
+            notice(globals, &line);
+        }
+    }
 }
 
 /// Prints a warning with its hint.

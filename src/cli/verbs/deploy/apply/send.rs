@@ -6,11 +6,11 @@ use super::questions::confirm_sharing;
 use crate::build::docker::{Docker, missing_image};
 use crate::build::{MissingImage, WhenMissing};
 use crate::connect::client::Client;
-use crate::output::{guards, work};
+use crate::output::{guards, local_backups, notice, work};
 use crate::project::manifest::{Checked, warn_from_server};
 use crate::project::notices::Notices;
 use crate::project::upload;
-use crate::{Failure, Globals, wait};
+use crate::{Failure, Format, Globals, wait};
 use jaco_endpoints::Apply;
 use jaco_endpoints::view::{AppliedView, ApplyRequest};
 use jaco_model::Millis;
@@ -59,6 +59,11 @@ pub fn send(
     warn_from_server(globals, checked, &applied.warnings);
     if !applied.uploads.is_empty() {
         notices.print(globals, &format!("Mounted as copies: {}", applied.uploads.join(", ")));
+    }
+    if globals.output == Format::Table {
+        for line in local_backups::announcement(applied.backup.as_ref(), &applied.left_out) {
+            notice(globals, &line);
+        }
     }
     work::announce(globals, &applied.work);
     let headline = headline(&request, &applied);

@@ -13,6 +13,7 @@ use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{CopyRole, RestorePlanView, RestoreRequest, VolumeView};
 use jaco_endpoints::{ListVolumes, PlanRestore, RestoreVolumes};
 use jaco_model::entity::GroupKey;
+use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::{Fault, Millis};
 
 /// The default time for a service or job to start on the restored data.
@@ -83,7 +84,8 @@ fn plan_all(
     let from = flags.from.map(|from| source(from, &subject)).transpose()?;
     let mut optional = Vec::new();
     if let Subject::Deployment { name, groups } = &subject {
-        let unsaved = groups.iter().filter(|group| at.id.is_some() || group.target.is_none());
+        let is_any_optional = at.id.is_some() || flags.choice.target == Some(LOCAL_TARGET);
+        let unsaved = groups.iter().filter(|group| is_any_optional || group.target.is_none());
         optional.extend(unsaved.map(|group| Group::of(name, group)));
     }
     let is_deployment = matches!(subject, Subject::Deployment { .. });
@@ -95,13 +97,14 @@ fn plan_all(
     for group in groups {
         let request = request(&group, from.as_deref(), flags, at);
         match plan(client, &group, request, is_deployment) {
-            Ok(planned) => all.push(planned),
+            Ok(planned) => all.push((group, planned)),
             Err(failure) if optional.contains(&group) && lacks_backup(&failure) => {
                 skipped.push((group, failure));
             }
             Err(failure) => return Err(failure),
         }
     }
+    let all = align_local_backups(client, all, &mut skipped)?;
     for (group, failure) in skipped {
         if all.is_empty() {
             return Err(failure);
@@ -109,6 +112,33 @@ fn plan_all(
         notice(globals, &format!("Skipping {}, which has no such backup", group.name()));
     }
     Ok(all)
+}
+
+/// Gives all groups that read the local backups of one node the newest of those chosen, so that their data
+/// is of one instant. A group that this backup has left out is skipped.
+fn align_local_backups(
+    client: &Client,
+    all: Vec<(Group, Planned)>,
+    skipped: &mut Vec<(Group, Failure)>,
+) -> Result<Vec<Planned>, Failure> {
+    let chosen = Vec::from_iter(all.iter().map(|(_, planned)| planned.plan.backup.clone()));
+    let mut aligned = Vec::new();
+    for (group, planned) in all {
+        let own = &planned.plan.backup;
+        let on_host = chosen.iter().filter(|other| own.host.is_some() && other.host == own.host);
+        let newest = on_host.max_by(|one, other| one.time.cmp(&other.time));
+        let Some(newest) = newest.filter(|newest| newest.id != own.id) else {
+            aligned.push(planned);
+            continue;
+        };
+        let by_id = RestoreRequest { backup: Some(newest.id.clone()), at: None, ..planned.request };
+        match plan(client, &group, by_id, false) {
+            Ok(planned) => aligned.push(planned),
+            Err(failure) if lacks_backup(&failure) => skipped.push((group, failure)),
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(aligned)
 }
 
 /// In a whole deployment, PostgreSQL stays at its backup. Later rows might name files that those of the
@@ -201,7 +231,10 @@ fn question(plan: &RestorePlanView) -> String {
 }
 
 fn restored_data(plan: &RestorePlanView) -> String {
-    let backup = operations::name(&plan.backup);
+    let mut backup = operations::name(&plan.backup);
+    if let Some(cause) = &plan.backup.cause {
+        backup = format!("the local {backup} ({cause})");
+    }
     match &plan.commits_until {
         Some(until) => format!("{backup} and PostgreSQL's commits up to {until}"),
         None => backup,
