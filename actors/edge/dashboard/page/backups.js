@@ -28,22 +28,21 @@ export function backups(groups) {
  * A frequent backup that finds no change stores nothing, so the last stored one may be older.
  * @param {OverviewGroup} group
  */
-function savedUntil({ target, frequent, last_backup }) {
+function savedUntil({ target, frequent, last_backup, last_local_backup }) {
+  if (!target && last_local_backup) return backupTime(last_local_backup);
   const times = [frequent?.saved_until, last_backup].filter((it) => typeof it === "string");
   const latest = times.sort().at(-1);
   return latest ? backupTime(latest) : target && "no backup yet";
 }
 
 /** @param {OverviewGroup} group */
-function wayBack({ name, target, frequent }) {
-  if (!target) {
-    return [badge("not backed up", "warn"), note(prose("Add `x-jaco: {backup: {to: NAME}}`."))];
-  }
+function wayBack({ name, target, frequent, last_local_backup }) {
   const [deployment = "", data] = name.split("/");
-  return [
-    link(to.backups(deployment, data), "Choose a time"),
-    frequent?.oldest && note("from ", exactly(frequent.oldest), " on"),
-  ];
+  const choose = link(to.backups(deployment, data), "Choose a time");
+  if (target) return [choose, frequent?.oldest && note("from ", exactly(frequent.oldest), " on")];
+  const advice = note(prose("To outlast its host, add `x-jaco: {backup: {to: NAME}}`."));
+  if (!last_local_backup) return [badge("not backed up", "warn"), advice];
+  return [choose, " ", badge("only on its host", "warn"), advice];
 }
 
 /** @param {OverviewGroup} group */

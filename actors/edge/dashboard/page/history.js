@@ -1,6 +1,6 @@
 // The revisions of a deployment, and the differences between two of them.
 
-/** @import { FieldChange, OverviewView, RevisionView } from "jaco-api" */
+/** @import { DeployBackupView, FieldChange, OverviewView, RevisionView } from "jaco-api" */
 /** @import { Resource } from "./live.js" */
 import { filter, filtered } from "./address.js";
 import { withQuery } from "./api.js";
@@ -10,7 +10,7 @@ import { h } from "./dom.js";
 import { version } from "./follows.js";
 import { shell } from "./format.js";
 import { read } from "./live.js";
-import { ago, badge, commands, empty, loaded, note, prose, section } from "./parts.js";
+import { ago, badge, commands, empty, exactly, loaded, note, prose, section } from "./parts.js";
 import { choice, table } from "./table.js";
 
 /** Revisions never change. */
@@ -47,6 +47,9 @@ export function historyView(overview, name) {
       "Compare with this directory": "jaco diff",
       [`Go back to revision ${earlier?.revision}`]:
         earlier && shell`jaco rollback --to ${earlier.revision} ${name}`,
+      ...Object.fromEntries(
+        all.map((it) => [`Undo revision ${it.revision}, with its data`, it.undo ?? undefined]),
+      ),
     }),
   ];
 }
@@ -84,13 +87,23 @@ function revisions(all, shown) {
       return h("a", { href, "aria-current": it === shown && "true" }, `Revision ${it.revision}`);
     },
     State: (it) => badge(it.state ?? it.status),
-    Change: ({ changes, summary, commit, failure }) => [
+    Change: ({ changes, summary, commit, failure, backup }) => [
       changes?.join("; ") ?? summary,
       commit && note("commit ", version(commit)),
       failure?.message && note(prose(failure.message)),
+      backup && backupNotes(backup),
     ],
     Applied: (it) => [ago(it.applied_at), note(`by ${it.identity}`)],
   });
+}
+
+/** @param {DeployBackupView} backup */
+function backupNotes({ state, time, reason, left_out = [] }) {
+  const lead = state === "stored" ? "Backup before it" : `Backup ${state}`;
+  return [
+    note(lead, time && [", of ", exactly(time)], reason && [", because ", prose(reason)]),
+    left_out.map((it) => note(`without ${it.services.join(", ")}, because `, prose(it.reason))),
+  ];
 }
 
 /**

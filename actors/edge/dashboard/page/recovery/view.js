@@ -9,7 +9,7 @@ import { deploymentHeading, noDeployment } from "../deployment.js";
 import { h } from "../dom.js";
 import { shell } from "../format.js";
 import { read } from "../live.js";
-import { commands, empty, facts, loaded, section } from "../parts.js";
+import { commands, empty, facts, loaded, note, section } from "../parts.js";
 import { choice } from "../table.js";
 import { chosenTime } from "./chosen.js";
 import { recoveryTimes } from "./times.js";
@@ -41,7 +41,7 @@ export function recoveryView(overview, name) {
   const groups = /** @type {Resource<DataGroupsView>} */ (
     read(`${path}/data-groups`, { version: deployment.status.revision, everyMs: 60_000 })
   );
-  const backedUp = groups.data?.groups.filter(({ target }) => target) ?? [];
+  const backedUp = groups.data?.groups.filter((it) => it.target || it.has_local_backups) ?? [];
   const all = backedUp.flatMap((group) => subjectsOf(name, group, backedUp.length === 1));
   const subject =
     all.find(({ key }) => key === filter("data")) ??
@@ -58,7 +58,9 @@ export function recoveryView(overview, name) {
   const points = readPoints(path, subject, at, status);
   const options = new Map(all.map(({ key, label }) => [key, label]));
   const which = all.length > 1 && choice("data", "Data", [...options], subject.key);
-  const where = facts({ Data: subject.label, Target: status && targetOf(status) });
+  const local = ["@local", note("on the host of the data, and lost with it")];
+  const target = subject.group.target ? status && targetOf(status) : local;
+  const where = facts({ Data: subject.label, Target: target });
   const times = loaded(points, (view) => recoveryTimes(view, subject, status));
   return [
     deploymentHeading(deployment),
@@ -107,7 +109,7 @@ function readPoints(deploymentPath, { service = PROJECT, group }, at, status) {
   return /** @type {Resource<RecoveryPointsView>} */ (
     read(at ? `${path}&at=${at}` : path, {
       key: path,
-      version: `${status?.last_backup} ${status?.frequent?.saved_until}`,
+      version: `${status?.last_backup} ${status?.frequent?.saved_until} ${status?.last_local_backup}`,
       pauseMs: 300,
       everyMs: SELDOM_MS,
       fetcher: (path, signal) => get(path, signal, LIST_TIMEOUT_MS),

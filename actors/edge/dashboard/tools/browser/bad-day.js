@@ -67,7 +67,7 @@ export function explainsALostNode(node) {
     await tab.shows("main[data-view=node] table", "shop-db-0");
     await screens.look("lost-node-view");
     await tab.show("#/deployments/shop/backups", "backups");
-    await tab.shows(".empty", "Nothing is backed up");
+    await tab.shows(".recovery", "on the host of the data, and lost with it");
   });
 }
 
