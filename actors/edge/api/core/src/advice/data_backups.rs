@@ -132,11 +132,11 @@ fn unconfigured(state: &State, groups: &[&Group<'_>]) -> Option<Advice> {
     // Each replica with data of its own is a group.
     names.dedup();
     let risk = if groups.iter().any(|group| group.data.standby.is_some()) {
-        ". A standby does not replace one, because it copies deletions too"
+        ". A standby copies deletions too, and local backups last only a week"
     } else {
         ", and is lost if its node is"
     };
-    let message = format!("The data of {} has no backup{risk}.", list(&names));
+    let message = format!("The data of {} has no backup target{risk}.", list(&names));
     let target = writable_target(state).unwrap_or(NEW_TARGET);
     if groups.iter().any(|group| super::suits_project_keys(state, &group.data)) {
         let lines = ["x-jaco:".to_owned(), format!("  backup: {{to: {target}}}")];

@@ -105,7 +105,7 @@ async fn a_session_reads_only_the_mounts_of_the_chosen_backup() {
     for (target, path, expected) in [
         ("shop/db", "/etc/passwd", "/etc/passwd is not in backup cc030000 of shop/db"),
         ("shop/db", "/data/../etc", "/data/../etc is not in backup cc030000 of shop/db"),
-        ("shop/cache", "/cache", "shop/cache has no backup"),
+        ("shop/cache", "/cache", "shop/cache has no local backup"),
     ] {
         let message = open(target, download(path)).await.unwrap_err().message;
         assert!(message.starts_with(expected), "{message}");

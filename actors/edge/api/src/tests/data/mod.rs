@@ -3,6 +3,7 @@
 mod backup_lists;
 mod drains_with_data;
 mod frequent_backups;
+mod local_backups;
 mod move_views;
 pub(crate) mod moves;
 mod project_backups;

@@ -191,8 +191,6 @@ async fn a_deployer_sees_the_names_of_targets_and_its_own_groups() {
 #[actix_web::test]
 async fn a_backup_is_followed_by_its_id_and_then_shown_with_its_volume() {
     let mut server = shop().await;
-    let unconfigured = server.call(back_up("cache")).await.unwrap_err();
-    assert_eq!(unconfigured.message, "shop/cache has no backup configured");
     server.key = Some(KEY);
     let started = server.call(back_up("db")).await.unwrap();
     assert_eq!(
