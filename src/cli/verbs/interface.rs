@@ -178,6 +178,8 @@ fn preview(fill: Fill) -> PreviewView {
         entry: fill.make(),
         project_data: fill.make(),
         survival: fill.make(),
+        backup: fill.make(),
+        left_out: fill.make(),
     }
 }
 

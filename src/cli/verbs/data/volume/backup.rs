@@ -76,7 +76,9 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome 
         });
     }
     subject.run(globals, |globals, mut subject| {
-        if !verb.acknowledge {
+        if verb.acknowledge {
+            subject.prefer_targets();
+        } else {
             subject.merge_local_groups(globals);
         }
         for_each(globals, subject.into_backed_up(globals), |group| {

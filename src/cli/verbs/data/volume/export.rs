@@ -59,10 +59,15 @@ pub(super) fn run(
 }
 
 /// Refuses a deployment with several groups, because a file holds one backup.
-fn only_group(globals: &Globals, subject: Subject, choice: Choice<'_>) -> Result<Group, Failure> {
+fn only_group(
+    globals: &Globals,
+    mut subject: Subject,
+    choice: Choice<'_>,
+) -> Result<Group, Failure> {
     let groups = if choice.target.is_some() {
         subject.into_groups()
     } else {
+        subject.prefer_targets();
         subject.into_backed_up(globals)
     };
     if let [only] = groups.as_slice() {

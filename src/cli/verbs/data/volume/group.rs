@@ -109,6 +109,17 @@ impl Subject {
         as_list(globals, |globals| verb(globals, self))
     }
 
+    /// Lets the groups of a deployment that have no target count as not backed up, if another has one.
+    pub(super) fn prefer_targets(&mut self) {
+        if let Subject::Deployment { groups, .. } = self
+            && groups.iter().any(|group| group.target.is_some())
+        {
+            for group in groups {
+                group.has_local_backups = false;
+            }
+        }
+    }
+
     /// Leaves on each node one group without a target, because its local backup has the others too.
     pub(super) fn merge_local_groups(&mut self, globals: &Globals) {
         let Subject::Deployment { groups, .. } = self else { return };

@@ -132,7 +132,7 @@ pub fn cause(state: &State, repository: &LocalRepository, backup: &Backup) -> St
         request.node == repository.key.node
             && times().find(|time| *time >= request.at) == Some(backup.time)
     });
-    if is_requested { "requested" } else { "scheduled" }.to_owned()
+    String::from(if is_requested { "requested" } else { "scheduled" })
 }
 
 /// The end of a request for a local backup.

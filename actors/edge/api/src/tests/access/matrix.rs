@@ -258,6 +258,7 @@ fn commands(state: &State, name: &str) -> Vec<(Row, Command)> {
     let data = crate::data::volume_backups::command;
     vec![
         (Row::Deploy, data(DataChange::BackUp { group: group.clone() })),
+        (Row::Deploy, data(DataChange::BackUpLocally { group: group.clone() })),
         (Row::Deploy, data(DataChange::Cancel { group: group.clone() })),
         (Row::Deploy, data(DataChange::PromoteStandby { group: group.clone(), skips_jobs: false })),
         (Row::Deploy, data(DataChange::Acknowledge { group })),
