@@ -36,6 +36,10 @@ pub enum InjectedBug {
     SwitchIgnoresSyncRecord,
     /// The clones from before an unclean boot expire at once.
     EarlyCloneExpiry,
+    /// The report of a backup counts although new code no longer waits for it.
+    LateBackupReport,
+    /// An undo stops only the services that mount its data.
+    UnlockedCode,
 }
 
 thread_local! {

@@ -14,6 +14,7 @@
 
 use super::schedule::stale;
 use crate::apply::{Tx, events};
+use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::rules::data::project_group::has_started;
 use crate::rules::deploy::new_code::{has_same_image, reached_data};
 use crate::{DataGroup, State, is_up_to_date, wanted_count};
@@ -188,6 +189,10 @@ pub(in crate::apply) fn on_report(
 ) {
     if is_pending(tx.state, name, request) {
         settle(tx, name, |node| node == sender, outcome);
+    } else if is_injected(InjectedBug::LateBackupReport) {
+        let deploy = tx.state.deploys(name).into_iter().find(|(_, code)| code.request == request);
+        let Some(number) = deploy.map(|(record, _)| record.number) else { return };
+        update(tx, name, number, |code| _ = code.backups.insert(sender.clone(), outcome.clone()));
     }
 }
 
