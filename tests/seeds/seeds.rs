@@ -2,7 +2,7 @@
 
 #![cfg(test)]
 
-use jaco_sim::{BACKUP_SEEDS, Detail, STANDBY_SEEDS, SYNC_SEEDS, replay, run};
+use jaco_sim::{BACKUP_SEEDS, Detail, STANDBY_SEEDS, SYNC_SEEDS, UNDO_SEEDS, replay, run};
 
 fn assert_passes(seed: u64) {
     assert!(run(seed, None, Detail::Hash).failure.is_none(), "{}", replay(seed, None));
@@ -21,6 +21,11 @@ fn a_seed_with_backups_keeps_the_invariants() {
 #[test]
 fn a_seed_with_standbys_keeps_the_invariants() {
     assert_passes(STANDBY_SEEDS.start + 1);
+}
+
+#[test]
+fn a_seed_with_undos_keeps_the_invariants() {
+    assert_passes(UNDO_SEEDS.start + 1);
 }
 
 #[test]

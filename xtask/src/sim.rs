@@ -70,6 +70,9 @@ pub(crate) struct Sim {
     /// run the scenario of a host that is lost while the other daemons keep stalling
     #[argh(switch)]
     stalls: bool,
+    /// run the scenario of deploys that `rollback --restore-data` takes back
+    #[argh(switch)]
+    undos: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -110,6 +113,7 @@ impl Sim {
             ("--sites", self.sites),
             ("--sync", self.sync),
             ("--stalls", self.stalls),
+            ("--undos", self.undos),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),

@@ -16,7 +16,7 @@ use crate::sim::Sim;
 const SEEDS_OF_A_DAY: u64 = 10_000;
 
 /// The flags of `cargo xtask sim` that select a scenario.
-const SCENARIOS: [&[&str]; 14] = [
+const SCENARIOS: [&[&str]; 15] = [
     &[],
     &["--rescue"],
     &["--schedules"],
@@ -31,6 +31,7 @@ const SCENARIOS: [&[&str]; 14] = [
     &["--sites"],
     &["--sync"],
     &["--stalls"],
+    &["--undos"],
 ];
 
 /// Simulate today's seeds in every scenario, then fuzz every parser.

@@ -1,5 +1,6 @@
 //! Operator actions: joining, rejoining after a wiped disk, draining and removing nodes.
 
+use crate::backups::LocalDirectory;
 use crate::bug::Bug;
 use crate::disk::Disk;
 use crate::event::HostId;
@@ -105,6 +106,7 @@ pub(crate) fn join_ends(
             this.membership = Membership::Spare;
             this.node = None;
             this.engine.clear();
+            this.local_backups = LocalDirectory::default();
         }
         (Ok(other), _) => world.violate(format!("a join ends with {other:?}")),
     }
@@ -149,6 +151,7 @@ fn lose_disk(world: &mut World, host: HostId) -> Option<Disk> {
     world.kill(host);
     // The WireGuard key was on the disk.
     kernel_model::delete_device(&mut world.host_mut(host).kernel.tunnel);
+    world.host_mut(host).local_backups = LocalDirectory::default();
     world.host_mut(host).disk.take()
 }
 

@@ -16,6 +16,7 @@ use crate::sites::Sites;
 use crate::stalls::Stalls;
 use crate::standbys::Standbys;
 use crate::sync::SyncScenario;
+use crate::undos::Undos;
 use crate::work::Workload;
 use crate::world::World;
 use jaco_model::command::{Command, Envelope, InitCluster, JoinNode};
@@ -81,7 +82,8 @@ pub(crate) fn bootstrap(world: &mut World) -> Result<(), String> {
         apply_directly(world, &mut state, command)?;
     }
     let site = world.networks.as_ref().map(|scenario| scenario.site.first_command());
-    if let Some(command) = site.or(world.stalls.as_ref().map(Stalls::first_command)) {
+    let blog = world.undos.as_ref().map(Undos::first_command);
+    if let Some(command) = site.or(blog).or(world.stalls.as_ref().map(Stalls::first_command)) {
         apply_directly(world, &mut state, command)?;
     }
     let trust = world.rekeys.as_mut().map(|scenario| scenario.first_commands(&nodes));

@@ -108,9 +108,13 @@ pub enum Bug {
     SwitchAsWithdrawal,
     /// No peer counts as silent, so only observers that have not stalled can declare a node down.
     NeverSilent,
+    /// The report of a backup counts although new code no longer waits for it.
+    LateBackupReport,
+    /// An undo stops only the services that mount its data.
+    UnlockedCode,
 }
 
-const ALL: [(Bug, &str); 56] = [
+const ALL: [(Bug, &str); 58] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -167,6 +171,8 @@ const ALL: [(Bug, &str); 56] = [
     (Bug::SwitchWithoutRecord, "switch-without-record"),
     (Bug::SwitchAsWithdrawal, "switch-as-withdrawal"),
     (Bug::NeverSilent, "never-silent"),
+    (Bug::LateBackupReport, "late-backup-report"),
+    (Bug::UnlockedCode, "unlocked-code"),
 ];
 
 impl Bug {
@@ -189,6 +195,15 @@ impl Bug {
         )
     }
 
+    pub(crate) fn is_of_work(self) -> bool {
+        matches!(self, Bug::DrainedBesideRuns | Bug::StoppedBesideSchedules)
+    }
+
+    pub(crate) fn is_of_backups(self) -> bool {
+        matches!(self, Bug::SimultaneousHolds | Bug::LostInstancesKept)
+            || self.is_of_frequent_backups()
+    }
+
     pub(crate) fn is_of_frequent_backups(self) -> bool {
         matches!(self, Bug::UncheckedBackups | Bug::Standby(InjectedBug::UnlimitedPauses))
     }
@@ -205,6 +220,10 @@ impl Bug {
 
     pub(crate) fn is_of_networks(self) -> bool {
         matches!(self, Bug::UnreportedRoutes | Bug::UnprovenAddress | Bug::UntriedPorts)
+    }
+
+    pub(crate) fn is_of_undos(self) -> bool {
+        matches!(self, Bug::LateBackupReport | Bug::UnlockedCode)
     }
 
     /// Narrows a plan to the faults and the cluster that expose the bug, so that a few seeds find it.
@@ -280,6 +299,8 @@ impl Bug {
             | Bug::EarlyCloneExpiry
             | Bug::UnwatchedData
             | Bug::EarlyHandover
+            | Bug::LateBackupReport
+            | Bug::UnlockedCode
             | Bug::UnrecordedData => &[Fault::ContainerEnds],
             Bug::NoWatchdog | Bug::LostInstancesKept | Bug::EndlessProxy => &[Fault::DaemonOutage],
             // Their scenarios have their own faults.

@@ -2,6 +2,7 @@
 //!
 //! The facts arrive at once and draw no random number.
 
+use crate::backups::takes_all_local_backups;
 use crate::engine::Mode;
 use crate::world::World;
 use jaco_api_core::backups::Listing;
@@ -11,10 +12,10 @@ use jaco_api_core::{
 };
 use jaco_endpoints::view::RollbackRequest;
 use jaco_model::catalog::Catalog;
-use jaco_model::command::{ApplyDeployment, Command, Rollback};
+use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::ImagePin;
-use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, WallMs, level};
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -25,12 +26,14 @@ pub(crate) fn decide_command(
     now: WallMs,
     wish: Command,
 ) -> Result<Command, Fault> {
-    let cluster_time = state.cluster_time();
-    let facts = Facts { state, now, cluster_time, ..Facts::default() };
     match wish {
-        Command::Apply(wish) if wish.upgrade.is_none() => decide_apply(world, facts, *wish),
+        Command::Apply(wish) if wish.upgrade.is_none() => {
+            decide_apply(world, first_facts(state, now), *wish)
+        }
         Command::Rollback(wish) if wish.restore_data.is_none() => {
-            decide_rollback(world, facts, &wish)
+            let to = wish.to.map(|revision| revision.0);
+            let request = RollbackRequest { to, ..RollbackRequest::default() };
+            decide_rollback(world, state, now, &wish.deployment, &request)
         }
         // Simulated data has no version from which the API could decide on an upgrade or its way back.
         other => Ok(other),
@@ -47,19 +50,28 @@ fn decide_apply(world: &World, facts: Facts, wish: ApplyDeployment) -> Result<Co
     };
     let decision = gather(world, facts, |facts| decide(&request, facts))?;
     decision.objections.check()?;
-    // No simulated node takes local backups.
-    let no_backup = world.plan.level >= jaco_model::level::LOCAL_BACKUPS;
+    let has_backups = world.plan.level >= level::LOCAL_BACKUPS;
+    let no_backup = has_backups && (wish.no_backup || !takes_all_local_backups(world));
     Ok(Command::Apply(Box::new(ApplyDeployment { no_backup, ..decision.command })))
 }
 
-fn decide_rollback(world: &World, facts: Facts, wish: &Rollback) -> Result<Command, Fault> {
-    let request =
-        RollbackRequest { to: wish.to.map(|revision| revision.0), ..RollbackRequest::default() };
-    let decision = gather(world, facts, |facts| {
-        rollback::decide(&Requester::local(), &wish.deployment, &request, facts)
+pub(crate) fn decide_rollback(
+    world: &World,
+    state: Arc<State>,
+    now: WallMs,
+    name: &DeploymentName,
+    request: &RollbackRequest,
+) -> Result<Command, Fault> {
+    let decision = gather(world, first_facts(state, now), |facts| {
+        rollback::decide(&Requester::local(), name, request, facts)
     })?;
     decision.objections.check()?;
     Ok(Command::Rollback(decision.command))
+}
+
+fn first_facts(state: Arc<State>, now: WallMs) -> Facts {
+    let cluster_time = state.cluster_time();
+    Facts { state, now, cluster_time, ..Facts::default() }
 }
 
 fn gather<T>(

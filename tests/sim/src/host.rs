@@ -1,6 +1,6 @@
 //! One machine: its clock, disk and engine, and the daemon that may run on it.
 
-use crate::backups::{Driver, Note};
+use crate::backups::{Driver, LocalDirectory, Note};
 use crate::clock::Clock;
 use crate::cores::Cores;
 use crate::disk::Disk;
@@ -79,6 +79,7 @@ pub(crate) struct Host {
     pub(crate) kill_list: BTreeMap<String, Micros>,
     /// The holds for backups, by their ids.
     pub(crate) hold_notes: BTreeMap<u64, Note>,
+    pub(crate) local_backups: LocalDirectory,
     /// The number of processes that will end right after their start.
     pub(crate) crashes: u32,
 }
@@ -113,6 +114,7 @@ impl Host {
             hung: Vec::new(),
             kill_list: BTreeMap::new(),
             hold_notes: BTreeMap::new(),
+            local_backups: LocalDirectory::default(),
             crashes: 0,
         }
     }

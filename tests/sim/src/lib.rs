@@ -51,6 +51,7 @@ mod sites;
 mod stalls;
 mod standbys;
 mod sync;
+mod undos;
 mod unfit;
 mod work;
 
@@ -76,5 +77,6 @@ pub use standbys::{Milestone, STANDBY_SEEDS};
 pub use sweep::{Sweep, replay, sweep};
 pub use sync::{SYNC_SEEDS, SYNC_STORY_SEEDS};
 pub use trace::Detail;
+pub use undos::{UNDO_SEEDS, UndoEvent};
 pub use unfit::UNFIT_SEEDS;
 pub use work::{WORK_SEEDS, observe_cell};

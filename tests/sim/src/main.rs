@@ -6,7 +6,7 @@ use argh::FromArgs;
 use jaco_sim::{
     BACKUP_SEEDS, Bug, Detail, ENTRY_SEEDS, MOVE_SEEDS, Milestone, NETWORK_SEEDS, Outcome,
     REKEY_SEEDS, RESCUE_SEEDS, SCHEDULE_SEEDS, SITE_SEEDS, STALL_SEEDS, STANDBY_SEEDS, SYNC_SEEDS,
-    Sweep, UNFIT_SEEDS, WORK_SEEDS, replay, run, sweep,
+    Sweep, UNDO_SEEDS, UNFIT_SEEDS, WORK_SEEDS, replay, run, sweep,
 };
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -67,6 +67,9 @@ struct Args {
     /// run the scenario of a lost host and recurring stalls, from seed 15000000000 on
     #[argh(switch)]
     stalls: bool,
+    /// run the scenario of deploys and `rollback --restore-data`, from seed 16000000000 on
+    #[argh(switch)]
+    undos: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -177,6 +180,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         Args { sites: true, .. } => SITE_SEEDS.start,
         Args { sync: true, .. } => SYNC_SEEDS.start,
         Args { stalls: true, .. } => STALL_SEEDS.start,
+        Args { undos: true, .. } => UNDO_SEEDS.start,
         Args { rescue: true, .. } => RESCUE_SEEDS,
         _ => 0,
     };

@@ -1,6 +1,6 @@
 //! The phases of a run: setup, fault injection, and healing until the cluster converges.
 
-use crate::backups::advance_backups;
+use crate::backups::{advance_backups, advance_local_backups};
 use crate::check::{self, check_acknowledged_writes, check_truth, check_voters, check_words};
 use crate::client::{self, touch};
 use crate::disk::Disk;
@@ -21,6 +21,7 @@ use crate::sites::{self, advance_sites};
 use crate::stalls::advance_stalls;
 use crate::standbys::{self, advance_standbys};
 use crate::sync::advance_sync;
+use crate::undos::{self, advance_undos};
 use crate::unfit::advance_unfit;
 use crate::work::advance_work;
 use crate::world::alerts::check_alerts;
@@ -49,6 +50,8 @@ const NAMES_RETRY_MAX: Micros = 300 * SECOND;
 const ORDER_RETRY_MAX: Micros = 1_000 * SECOND;
 /// Further time for which a standby that was often slow must keep up before its group enters sync.
 const KEEP_UP_MAX: Micros = 300 * SECOND;
+/// Further time for two deploys and an undo.
+const LAST_UNDO_MAX: Micros = 120 * SECOND;
 /// Further time for which a path stays listed that has broken again and again.
 const FLAPPING_PATH_MAX: Micros = 480 * SECOND;
 
@@ -127,11 +130,14 @@ pub(crate) fn tick(world: &mut World) {
     advance_entry(world);
     advance_networks(world);
     advance_stalls(world);
+    advance_undos(world);
+    advance_local_backups(world);
     check_words(world);
     let has_writers = world.moves.is_some()
         || world.standbys.is_some()
         || world.sites.is_some()
-        || world.sync.is_some();
+        || world.sync.is_some()
+        || world.undos.is_some();
     let has_own_work = world.schedules.is_some()
         || world.work.is_some()
         || world.entry.is_some()
@@ -228,6 +234,7 @@ fn tick_healing(world: &mut World, since: Micros, clients: bool, probed: bool) {
             moves::check_copies_at_end(world);
             standbys::check_writes_listed(world);
             sites::check_nothing_lost(world);
+            undos::check_rows_kept(world);
             world.phase = Phase::Over;
         }
         Err(what) if is_overdue(time, unsettled_for, heal_max(world)) => {
@@ -251,6 +258,7 @@ fn heal_max(world: &World) -> Micros {
         (_, Some(_)) => HEAL_MAX + NAMES_RETRY_MAX,
         (None, None) if world.rekeys.is_some() => HEAL_MAX + ORDER_RETRY_MAX,
         (None, None) if world.sync.is_some() => HEAL_MAX + KEEP_UP_MAX,
+        (None, None) if world.undos.is_some() => HEAL_MAX + LAST_UNDO_MAX,
         (None, None) => HEAL_MAX,
     }
 }

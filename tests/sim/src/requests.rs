@@ -8,6 +8,7 @@ use crate::rekeys::{self, with_token};
 use crate::standbys::Duty;
 use crate::world::World;
 use crate::{admin, client, decisions, work};
+use jaco_endpoints::view::RollbackRequest;
 use jaco_model::command::{Command, Envelope, JoinNode, Reply};
 use jaco_model::entity::{Node, NodeFacts};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Identity, NodeId, NodeName, RequestId, WallMs};
@@ -28,12 +29,14 @@ pub(crate) enum Owner {
     Token(u64),
     /// An operator who removes, drains or uncordons a node.
     Operator,
-    /// The operator of `data_moves.rs`, `backups`, `moves` or `standbys`.
+    /// The operator of `data_moves.rs`, `backups`, `moves`, `standbys` or `undos`.
     DataMover,
     /// The work on volumes with this number, in the host's daemon.
     Volumes(HostId, u64),
     /// The report about a backup of the cluster, in the host's daemon.
     ClusterBackup(HostId),
+    /// A report about local backups, in the host's daemon.
+    LocalBackups(HostId),
     /// A task for standbys, in the host's daemon.
     Standbys(HostId, Duty),
     /// The report about the run with this number, whose command runs in a replica on the host.
@@ -52,6 +55,8 @@ pub(crate) enum Owner {
 #[derive(Clone, Debug)]
 pub(crate) enum RequestKind {
     Command(Command),
+    /// A rollback as a user asks for it.
+    Rollback(DeploymentName, RollbackRequest),
     /// A linearizable read.
     Read(DeploymentName),
     Join {
@@ -105,6 +110,7 @@ impl Requests {
         self.cancel(|owner| match owner {
             Owner::Volumes(of, _)
             | Owner::ClusterBackup(of)
+            | Owner::LocalBackups(of)
             | Owner::Standbys(of, _)
             | Owner::Command(of, _) => of == host,
             _ => false,
@@ -155,7 +161,7 @@ pub(crate) fn send_attempt(world: &mut World, attempt: Attempt) {
     let (owner, pin, kind) = (request.owner, request.pin, request.kind.clone());
     let host = pin.or_else(|| match kind {
         RequestKind::Join { .. } | RequestKind::Rejoin { .. } => supposed_leader(world),
-        RequestKind::Command(_) | RequestKind::Read(_) => {
+        RequestKind::Command(_) | RequestKind::Rollback(..) | RequestKind::Read(_) => {
             home(world, owner).or_else(|| some_member(world))
         }
     });
@@ -227,6 +233,7 @@ pub(crate) fn request_arrives(world: &mut World, attempt: Attempt, host: HostId)
             return world.run_daemon(host);
         }
         RequestKind::Command(command) => command,
+        RequestKind::Rollback(..) => unreachable!("the daemon has decided on its command"),
         RequestKind::Join { .. } | RequestKind::Rejoin { .. } if !leads => {
             process.callers.remove(&call_id);
             return world.respond(attempt, reject(ErrorCode::NoLeader, "not the leader"));
@@ -255,11 +262,16 @@ fn decide_once(
     now: WallMs,
     kind: RequestKind,
 ) -> Result<RequestKind, Fault> {
-    let RequestKind::Command(wish) = kind else { return Ok(kind) };
     if let Some(Request { decided: Some(command), .. }) = world.requests.current(attempt) {
         return Ok(RequestKind::Command(command.clone()));
     }
-    let command = decisions::decide_command(world, state, now, wish)?;
+    let command = match kind {
+        RequestKind::Command(wish) => decisions::decide_command(world, state, now, wish)?,
+        RequestKind::Rollback(name, request) => {
+            decisions::decide_rollback(world, state, now, &name, &request)?
+        }
+        other => return Ok(other),
+    };
     if let Some(request) = world.requests.current(attempt) {
         request.decided = Some(command.clone());
     }
@@ -343,6 +355,7 @@ fn command_ends(world: &mut World, request: Request, answer: Result<Reply, Fault
         | Owner::DataMover
         | Owner::Volumes(..)
         | Owner::ClusterBackup(_)
+        | Owner::LocalBackups(_)
         | Owner::Standbys(..)
         | Owner::Command(..) => {}
     }

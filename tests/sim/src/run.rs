@@ -15,6 +15,7 @@ use crate::stalls::{STALL_SEEDS, Stalls};
 use crate::standbys::{Milestone, STANDBY_SEEDS, Standbys};
 use crate::sync::SyncScenario;
 use crate::trace::Detail;
+use crate::undos::{UndoEvent, Undos};
 use crate::unfit::{UNFIT_SEEDS, Unfit};
 use crate::work::{WORK_SEEDS, Workload};
 use crate::world::World;
@@ -56,6 +57,7 @@ pub struct Outcome {
     pub moves: MoveTally,
     pub entry: EntryTally,
     pub networks: NetworkTally,
+    pub undos: BTreeSet<UndoEvent>,
     /// In the scenario of stalls, the time from the loss of the host until it was declared down.
     pub down_after_ms: Option<u64>,
     /// The events of the scenarios of standbys, sites and sync, each with its number.
@@ -127,6 +129,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         rekeys: world.rekeys.map(|scenario| scenario.finish(&ledger.newest)).unwrap_or_default(),
         entry: world.entry.map(|scenario| scenario.tally).unwrap_or_default(),
         networks: world.networks.map(|scenario| scenario.tally).unwrap_or_default(),
+        undos: world.undos.map(|scenario| scenario.events).unwrap_or_default(),
         down_after_ms: world.stalls.and_then(|scenario| Some(scenario.down_after? / 1_000)),
         milestones: milestones.unwrap_or_default(),
         met: world.work.map(|workload| workload.met).unwrap_or_default(),
@@ -164,6 +167,7 @@ fn failed(seed: u64, what: String) -> Outcome {
         moves: MoveTally::default(),
         entry: EntryTally::default(),
         networks: NetworkTally::default(),
+        undos: BTreeSet::new(),
         down_after_ms: None,
         milestones: BTreeMap::new(),
         met: BTreeSet::new(),
@@ -176,15 +180,12 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let plan = Plan::draw(&mut random.fork(), bug);
     let rescue = (RESCUE_SEEDS..SCHEDULE_SEEDS).contains(&seed).then(|| Rescue::new(&mut random));
     let plan = if rescue.is_some() { plan.with_rescue(&mut random) } else { plan };
-    let has_backups = BACKUP_SEEDS.contains(&seed)
-        || matches!(bug, Some(Bug::SimultaneousHolds | Bug::LostInstancesKept))
-        || bug.is_some_and(Bug::is_of_frequent_backups);
+    let has_backups = BACKUP_SEEDS.contains(&seed) || bug.is_some_and(Bug::is_of_backups);
     let backups = has_backups.then(|| Backups::new(bug, &mut random));
     let plan = plan.with_backups(backups.as_ref(), &mut random);
     let unfit = UNFIT_SEEDS.contains(&seed).then(|| Unfit::new(seed, &mut random));
     let plan = if unfit.is_some() { plan.with_unfit_host(&mut random) } else { plan };
-    let has_work = WORK_SEEDS.contains(&seed)
-        || matches!(bug, Some(Bug::DrainedBesideRuns | Bug::StoppedBesideSchedules));
+    let has_work = WORK_SEEDS.contains(&seed) || bug.is_some_and(Bug::is_of_work);
     let work = has_work.then(|| Workload::with_operator(&mut random));
     let plan = if has_work { plan.with_work(&mut random) } else { plan };
     let has_moves = MOVE_SEEDS.contains(&seed) || bug == Some(Bug::NoLastPass);
@@ -215,9 +216,11 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let has_stalls = STALL_SEEDS.contains(&seed) || bug == Some(Bug::NeverSilent);
     let stalls = has_stalls.then(|| Stalls::new(seed, &mut random));
     let plan = plan.with_stalls(stalls.as_ref());
+    let undos = Undos::draw(seed, bug, &mut random);
+    let plan = plan.with_undos(undos.as_ref(), &mut random);
     // These scenarios use commands of the newest level.
-    let has_data =
-        has_backups || has_work || has_moves || has_standbys || sites.is_some() || sync.is_some();
+    let has_rows = sites.is_some() || sync.is_some() || undos.is_some();
+    let has_data = has_backups || has_work || has_moves || has_standbys || has_rows;
     let is_newest =
         has_data || has_entry || has_rekeys || has_networks || has_stalls || unfit.is_some();
     let has_schedules = seed >= SCHEDULE_SEEDS && !is_newest || bug == Some(Bug::ForgottenStarts);
@@ -240,6 +243,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         rekeys,
         networks,
         stalls,
+        undos,
         ..World::new(plan, random, detail)
     };
     start(world, seed)
@@ -261,6 +265,9 @@ fn trace_scenario(world: &mut World, seed: u64) {
         world.trace.note(0, &[], || scenario.describe());
     }
     if let Some(scenario) = &world.sync {
+        world.trace.note(0, &[], || scenario.describe());
+    }
+    if let Some(scenario) = &world.undos {
         world.trace.note(0, &[], || scenario.describe());
     }
     if let Some(scenario) = &world.entry {
@@ -292,6 +299,8 @@ fn inject_core_bug(bug: Option<Bug>) {
         Some(Bug::UnnumberedReports) => Some(jaco_state::InjectedBug::SyncReportWithoutNumber),
         Some(Bug::EarlyCloneExpiry) => Some(jaco_state::InjectedBug::EarlyCloneExpiry),
         Some(Bug::SwitchWithoutRecord) => Some(jaco_state::InjectedBug::SwitchIgnoresSyncRecord),
+        Some(Bug::LateBackupReport) => Some(jaco_state::InjectedBug::LateBackupReport),
+        Some(Bug::UnlockedCode) => Some(jaco_state::InjectedBug::UnlockedCode),
         _ => None,
     });
 }

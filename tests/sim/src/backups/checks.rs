@@ -18,6 +18,7 @@ pub(crate) fn switches_copies(world: &World) -> bool {
         || world.standbys.is_some()
         || world.sites.is_some()
         || world.sync.is_some()
+        || world.undos.is_some()
 }
 
 /// Invariant 244, checked when a hold begins. The hold of a failed backup ends only once its node

@@ -1,5 +1,5 @@
 //! A daemon's work on volumes, in the steps of `actors/node/volumes`. Only a move and a standby
-//! have files, and in the scenario of sites also a backup.
+//! have files, a restore from a local backup, and in the scenario of sites also a backup.
 //!
 //! | work | steps |
 //! |---|---|
@@ -16,7 +16,7 @@ use super::checks::check_one_writer;
 use super::holds::{begin_hold, release_hold, request_hold, reserve_hold, take_hold_notice};
 use super::pauses::{GroupPauses, admit_backup};
 use super::records::backup_of;
-use super::{frequent, upgrades};
+use super::{frequent, local, upgrades};
 use crate::engine::{Mode, plan_of_copy};
 use crate::event::HostId;
 use crate::moves::{self, Transfer};
@@ -29,6 +29,7 @@ use crate::world::World;
 use crate::{sites, standbys, work};
 use jaco_model::command::{Command, DataReport, Maintenance};
 use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Role};
+use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::work::WorkKind;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_runtime_core::{HoldKind, HoldNotice, HoldRequest};
@@ -49,6 +50,7 @@ pub(crate) struct Driver {
     pub(crate) standbys: standbys::Memory,
     pub(super) frequent: BTreeMap<GroupKey, frequent::Attempt>,
     pub(super) pauses: BTreeMap<GroupKey, GroupPauses>,
+    pub(super) local: local::Memory,
     /// The backup of the cluster that is being taken: its time in the schedule, and its end.
     pub(super) cluster_backup: Option<(WallMs, Micros)>,
     /// A state that all cores have processed.
@@ -91,6 +93,7 @@ impl Driver {
             standbys: standbys::Memory::default(),
             frequent: BTreeMap::new(),
             pauses: BTreeMap::new(),
+            local: local::Memory::default(),
             cluster_backup: None,
             state: None,
         }
@@ -118,6 +121,7 @@ impl Driver {
         holding.any(|(work, _)| matches!(work, Work::Operate(id, _) if *id == hold))
             || self.frequent.values().any(|attempt| attempt.hold == hold)
             || self.standbys.holds(hold)
+            || self.local.holds(hold)
     }
 }
 
@@ -220,7 +224,8 @@ fn operate(
     if step == Step::Transfer && work::is_transfer_slow(world) {
         return Ok((Step::Transfer, None));
     }
-    let may_fail = world.backups.is_some() && world.phase == Phase::Chaos;
+    let may_fail =
+        (world.backups.is_some() || world.undos.is_some()) && world.phase == Phase::Chaos;
     if step == Step::Transfer && may_fail && world.random.chance(100) {
         return Err("the target does not answer");
     }
@@ -307,7 +312,11 @@ fn fill(
         }
         (Step::Prepare, DataWork::Restore(restore)) => {
             create_copies(world, host, state, operation)?;
-            sites::restore_files(world, host, restore);
+            if operation.target == LOCAL_TARGET {
+                local::restore_files(world, host, state, restore)?;
+            } else {
+                sites::restore_files(world, host, restore);
+            }
             (Step::Transfer, None)
         }
         (Step::Prepare, DataWork::Upgrade(_)) => {

@@ -177,7 +177,7 @@ fn record_of<'a>(state: &'a State, key: &GroupKey) -> Option<&'a FrequentBackups
 }
 
 /// The time of the state advances only with a commit, so it would pass over a replica's own second.
-fn cluster_now(world: &World, host: HostId) -> Option<WallMs> {
+pub(super) fn cluster_now(world: &World, host: HostId) -> Option<WallMs> {
     let process = world.host(host).running()?;
     Some(WallMs(process.member.cluster_now(world.clock(host)).wall.0))
 }

@@ -8,6 +8,7 @@ use crate::event::HostId;
 use crate::standbys::since_boot;
 use crate::world::World;
 use jaco_kit_core::Mono;
+use jaco_model::DeploymentName;
 use jaco_model::entity::GroupKey;
 use jaco_model::spec::Capture;
 use jaco_runtime_core::{HeldRuns, HoldKind, HoldNotice, HoldRequest, Input, volume_location};
@@ -91,9 +92,16 @@ pub(crate) fn release_hold(world: &mut World, host: HostId, id: u64) -> Option<D
     Some(length)
 }
 
+/// The pause of a local backup has the key of the project, and counts for each of its groups.
 pub(super) fn is_paused(world: &World, host: HostId, group: &GroupKey) -> bool {
+    let project = GroupKey::of_project(group.deployment.clone());
     let mut notes = world.host(host).hold_notes.values();
-    notes.any(|note| note.kind == HoldKind::Pause && note.group == *group)
+    notes.any(|note| note.kind == HoldKind::Pause && [group, &project].contains(&&note.group))
+}
+
+/// Returns true while any group of the deployment is held on the host.
+pub(super) fn is_held_beside(world: &World, host: HostId, deployment: &DeploymentName) -> bool {
+    world.host(host).hold_notes.values().any(|note| note.group.deployment == *deployment)
 }
 
 /// Ends the pauses that a daemon has left behind, as the watchdog or the next daemon does.

@@ -1,6 +1,6 @@
 //! The scenario of backups and restores of volumes: its deployment and its operator.
 //!
-//! `driver`, `holds` and `pauses` stand in for a node's part, with the product's choice of work.
+//! `driver`, `holds`, `pauses` and `local` stand in for a node's part, with the product's choice of work.
 //! `checks` has the invariants.
 
 mod checks;
@@ -8,6 +8,7 @@ mod cluster_backup;
 mod driver;
 mod frequent;
 mod holds;
+mod local;
 mod pauses;
 pub(crate) mod records;
 mod upgrades;
@@ -21,6 +22,10 @@ pub(crate) use driver::Driver;
 pub(crate) use holds::{
     Note, RESERVE_MAX, begin_hold, new_hold_id, notify_holder, release_hold, remind_of_holds,
     reserve_hold, take_hold_notice,
+};
+pub(crate) use local::{
+    LocalDirectory, advance_local_backups, check_local_backups_reported, delay_deploy_backup,
+    find_snapshot, takes_all_local_backups,
 };
 pub(crate) use pauses::{check_no_starved_check, pauses_of, run_suspended_checks};
 

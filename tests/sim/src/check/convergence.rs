@@ -16,6 +16,7 @@ use crate::schedules::{RELEASE, check_schedules_recovered};
 use crate::sites::check_site_settled;
 use crate::standbys::check_standbys_current;
 use crate::sync::check_in_sync;
+use crate::undos::check_undos_ended;
 use crate::work::check_work_deleted;
 use crate::world::{World, check_certificates};
 use jaco_model::entity::{AuditEvent, AuditType, Node, NodeStatus, Replica};
@@ -81,6 +82,9 @@ pub(crate) fn settled_but_for_paths(world: &World) -> Result<(), String> {
     }
     check_backups_ended(world).map_err(|what| format!("invariant 247: {what}"))?;
     backups::check_cluster_backed_up(world).map_err(|what| format!("invariant 305: {what}"))?;
+    backups::check_local_backups_reported(world)
+        .and_then(|()| check_undos_ended(world))
+        .map_err(|what| format!("invariant 378: {what}"))?;
     check_moves_ended(world).map_err(|what| format!("invariant 258: {what}"))?;
     // No standby is placed across a listed path.
     if check_paths_cleared(state).is_ok() {

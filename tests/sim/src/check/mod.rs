@@ -15,7 +15,7 @@ mod words;
 use crate::event::{EngineOp, HostId};
 use crate::host::Host;
 use crate::world::{World, lineages};
-use crate::{backups, moves, rekeys, schedules, sites, standbys, sync};
+use crate::{backups, moves, rekeys, schedules, sites, standbys, sync, undos};
 use jaco_raft_core::eraftpb::{Message, MessageType};
 use jaco_raft_core::{Batch, Committed, DurableLog, Effect, Members, Role};
 use jaco_runtime_core::Effect as RuntimeEffect;
@@ -136,6 +136,7 @@ pub(crate) fn state_changed(world: &mut World, host: HostId) {
     sync::track_records(world);
     backups::check_no_replaced_instance(world);
     moves::track_switches(world);
+    undos::track_undos(world);
     rekeys::check_certificates_kept(world);
 }
 

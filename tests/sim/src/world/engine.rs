@@ -11,7 +11,7 @@ use crate::hopeless::hopeless_reply;
 use crate::networks::site;
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::unfit::{self, Ailment};
-use crate::{backups, faults, moves, schedules, sites, standbys, sync};
+use crate::{backups, faults, moves, schedules, sites, standbys, sync, undos};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{
@@ -52,7 +52,7 @@ impl World {
         }
         network_drivers::check_firewall_before_start(self, incarnation.host, &effect);
         backups::check_copies_before_start(self, incarnation.host, &effect);
-        let delay = engine_delay(self, &effect);
+        let delay = engine_delay(self, &effect) + undos::pull_delay(self, &effect);
         let connection = self.host(incarnation.host).connection;
         self.after(delay, Event::Engine(Box::new(EngineOp { incarnation, connection, effect })));
     }
@@ -214,6 +214,7 @@ fn started(world: &mut World, host: HostId, container: String) {
     standbys::check_left_copies(world);
     sites::start_program(world, host, &container);
     sync::start_server(world, host, &container);
+    undos::start_code(world, host, &container);
     check_one_shot_start(world, host, &container);
     schedules::run_started(world, host, &container);
     let this = world.host_mut(host);

@@ -2,7 +2,7 @@
 
 use super::proxy_driver::start_proxy_driver;
 use super::{ProxyDriver, World, membership};
-use crate::backups::Driver;
+use crate::backups::{Driver, LocalDirectory};
 use crate::check::{self, check_identity};
 use crate::cores::Cores;
 use crate::disk::Disk;
@@ -84,6 +84,7 @@ impl World {
         this.incarnation += 1;
         this.paused_until = None;
         this.stopping = None;
+        this.local_backups.forget_unsaved();
         // The senders of these events will time out.
         this.parked.clear();
         if let Some(alarm) = alarm {
@@ -140,6 +141,7 @@ impl World {
         this.node = None;
         this.engine.clear();
         this.hold_notes.clear();
+        this.local_backups = LocalDirectory::default();
         this.kernel = Kernel::new();
         this.proxies.running.clear();
         this.port.addresses.clear();

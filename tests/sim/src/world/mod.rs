@@ -55,6 +55,7 @@ use crate::stalls::Stalls;
 use crate::standbys::Standbys;
 use crate::sync::SyncScenario;
 use crate::trace::{Detail, Trace};
+use crate::undos::Undos;
 use crate::unfit::Unfit;
 use crate::work::Workload;
 use jaco_kit_core::Now;
@@ -106,6 +107,8 @@ pub(crate) struct World {
     pub(crate) networks: Option<Networks>,
     /// Set in the scenario of stalls.
     pub(crate) stalls: Option<Stalls>,
+    /// Set in the scenario of undos.
+    pub(crate) undos: Option<Undos>,
     pub(crate) link: Link,
     pub(crate) commands: Commands,
     pub(crate) zone: Zone,
@@ -164,6 +167,7 @@ impl World {
             entry: None,
             networks: None,
             stalls: None,
+            undos: None,
             link: Link::default(),
             commands: Commands::default(),
             zone: Zone::default(),

@@ -27,7 +27,7 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 42] = [
+const INVARIANTS: [(Bug, &str); 44] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
@@ -70,6 +70,8 @@ const INVARIANTS: [(Bug, &str); 42] = [
     (Bug::SwitchWithoutRecord, "invariant 329"),
     (Bug::SwitchAsWithdrawal, "invariant 328"),
     (Bug::NeverSilent, "invariant 370"),
+    (Bug::LateBackupReport, "invariant 373"),
+    (Bug::UnlockedCode, "invariant 374"),
 ];
 
 #[test]

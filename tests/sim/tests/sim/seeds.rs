@@ -5,7 +5,7 @@ use jaco_model::work::{Disruption, WorkKind};
 use jaco_sim::{
     BACKUP_SEEDS, Detail, FollowStory, MOVE_SEEDS, Milestone, NETWORK_SEEDS, NetworkTally, Outcome,
     REKEY_SEEDS, RESCUE_SEEDS, RekeyTally, SCHEDULE_SEEDS, SITE_SEEDS, STANDBY_SEEDS, SYNC_SEEDS,
-    SYNC_STORY_SEEDS, WORK_SEEDS, play_follow_story, replay, run, run_twice,
+    SYNC_STORY_SEEDS, UNDO_SEEDS, UndoEvent, WORK_SEEDS, play_follow_story, replay, run, run_twice,
 };
 use std::fs;
 use std::path::Path;
@@ -221,6 +221,16 @@ fn a_database_in_sync_meets_each_bad_day() {
         let is_reached = outcomes.iter().any(|outcome| outcome.milestones.contains_key(&milestone));
         assert!(is_reached, "no seed has reached {milestone:?}");
     }
+}
+
+/// Invariants 373 to 377 need their events too. The first seed waits for a first local backup.
+#[test]
+fn undos_meet_slow_backups_automatic_rollbacks_and_interruptions() {
+    let seeds = Vec::from_iter(UNDO_SEEDS.take(64));
+    let missed = missed_events(seeds.chunks(SHARD as usize), &UndoEvent::ALL, |outcome, event| {
+        outcome.undos.contains(event)
+    });
+    assert!(missed.is_empty(), "no seed has met {missed:?}");
 }
 
 #[test]
