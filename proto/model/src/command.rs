@@ -582,6 +582,9 @@ pub struct Rollback {
     /// Promote this data, and make the revision only with its switch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_data: Option<crate::entity::RestoredData>,
+    /// Bring this data back, and make the revision only with the switch of all of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo: Option<Box<crate::undo::UndoChoice>>,
 }
 
 /// The target of `jaco restart`.

@@ -39,6 +39,7 @@ pub mod template;
 pub mod time;
 pub mod timetable;
 pub mod trace;
+pub mod undo;
 pub mod view;
 pub mod work;
 

@@ -33,15 +33,23 @@ pub(crate) fn headline(operation: &OperationView) -> String {
     format!("Revision {revision} begins after the {kind} of {group}")
 }
 
-/// Follows the operation of `applied`, if it has one, and gives `applied` the revision that it has made.
+/// Follows the operations of `applied`, if it has any, and gives `applied` the revision that they have made.
 pub(crate) fn await_revision(
     globals: &Globals,
     client: &Client,
     applied: &mut AppliedView,
 ) -> Outcome {
-    let Some(operation) = &mut applied.operation else { return Ok(()) };
-    let outcome = await_switch(globals, client, operation);
-    if outcome.is_err() && operation.ended && globals.output != Format::Table {
+    let Some(first) = &mut applied.operation else { return Ok(()) };
+    let outcome = if applied.undo.is_some() {
+        let name = &applied.deployment;
+        let command = |to: u64| format!("jaco rollback {name} --restore-data --to {to}");
+        let again = applied.restored_revision.map(command);
+        await_undo(globals, client, first, &mut applied.further_operations, again.as_deref())
+    } else {
+        await_switch(globals, client, first)
+    };
+    if outcome.is_err() && first.ended && globals.output != Format::Table {
+        applied.undo = None;
         show(globals, applied, String::new);
     }
     let revision = outcome?;
@@ -50,6 +58,31 @@ pub(crate) fn await_revision(
     applied.applied_revision = revision;
     applied.changed = true;
     Ok(())
+}
+
+/// Follows the operations of a rollback of code and data, which switch or fail together. `again` is the
+/// command that joins them.
+fn await_undo(
+    globals: &Globals,
+    client: &Client,
+    first: &mut OperationView,
+    others: &mut [OperationView],
+    again: Option<&str>,
+) -> Result<u64, Failure> {
+    let revision = first.revision.unwrap_or_default();
+    let mut way_on = "The rollback continues".to_owned();
+    if let Some(again) = again {
+        way_on += &format!("; wait for it with: {again}");
+    }
+    way_on += &format!("; end it with: jaco volume restore {} --cancel", first.group);
+    let mut all = Vec::from_iter(std::iter::once(first).chain(others));
+    for operation in &mut all {
+        follow(globals, client, operation, &way_on)?;
+    }
+    for operation in all {
+        check_success(operation)?;
+    }
+    Ok(revision)
 }
 
 /// Follows an operation to its end, and returns the revision that it has made. Its time does not count
@@ -64,21 +97,8 @@ pub(crate) fn await_switch(
         "The {} continues; end it with: jaco volume restore {} --cancel",
         operation.kind, operation.group
     );
-    let display = RefCell::new(Display::new(globals));
-    let polling = operations::poll(client, operation, |observation| {
-        display.borrow_mut().show(observation);
-        Ok(())
-    });
-    super::or_leave(client, with_resizes(polling, || display.borrow().redraw()), &way_on)?;
-    drop(display);
-
-    if let Some(mut fault) = operations::fault(operation) {
-        if fault.is_during_deletion() {
-            fault.details.remove("next");
-            return Err(fault.into());
-        }
-        return Err(fault.with("now", what_runs(operation)).into());
-    }
+    follow(globals, client, operation, &way_on)?;
+    check_success(operation)?;
     if let Some(undo) = &operation.undo
         && globals.output == Format::Table
     {
@@ -88,6 +108,31 @@ pub(crate) fn await_switch(
         );
     }
     Ok(revision)
+}
+
+/// Shows the progress of an operation until it has ended. Ctrl-C prints `way_on`.
+fn follow(
+    globals: &Globals,
+    client: &Client,
+    operation: &mut OperationView,
+    way_on: &str,
+) -> Outcome {
+    let display = RefCell::new(Display::new(globals));
+    let polling = operations::poll(client, operation, |observation| {
+        display.borrow_mut().show(observation);
+        Ok(())
+    });
+    super::or_leave(client, with_resizes(polling, || display.borrow().redraw()), way_on)?;
+    Ok(())
+}
+
+fn check_success(operation: &OperationView) -> Outcome {
+    let Some(mut fault) = operations::fault(operation) else { return Ok(()) };
+    if fault.is_during_deletion() {
+        fault.details.remove("next");
+        return Err(fault.into());
+    }
+    Err(fault.with("now", what_runs(operation)).into())
 }
 
 /// A failed operation names a revision only if it has lost its node after its switch.

@@ -71,6 +71,7 @@ pub(crate) fn move_data(world: &mut World) {
                 cause: None,
                 discard_writes: false,
                 restore_data: None,
+                undo: None,
                 expected_revision: None,
             }),
             _ => delete(live),

@@ -113,7 +113,7 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
             takeovers.all(|takeover| takeover.checked_at.is_some())
         }
         DataReport::Filled { operation, .. } | DataReport::Settled { operation, .. } => {
-            has_reached(operation, DataPhase::Stopping)
+            has_reached(operation, DataPhase::Filled)
         }
         DataReport::Move { operation, step } => match step {
             MoveReport::Listed { .. } => has_reached(operation, DataPhase::Filling),

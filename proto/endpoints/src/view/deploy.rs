@@ -189,12 +189,17 @@ pub struct RollbackRequest {
     /// Let requests reach a service without a guard that they had, instead of rejecting the change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drop_guards: bool,
-    /// Also return to the data that PostgreSQL had in the major version of that revision.
+    /// Also return to the data from before the later revisions. Without `to`, it undoes the newest one that
+    /// has run new code or has taken data back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restore_data: bool,
     /// Accept that this data lacks the later writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_switch: bool,
+    /// The detail `data_choice` of the question that `accept_switch` answers. The request is rejected if
+    /// other data would return by now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_choice: Option<String>,
 }
 
 /// Body of `POST /v1/deployments/{name}/scale`.
@@ -255,6 +260,12 @@ pub struct AppliedView {
     /// The operation that `upgrade_data` or `restore_data` has started. Its switch makes the revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationView>,
+    /// The operations of the other groups that `restore_data` takes back. All switch together.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further_operations: Vec<OperationView>,
+    /// The command that undoes a rollback of code and data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo: Option<String>,
     /// The local backup before the new code, if the revision has both code and data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<super::DeployBackupView>,

@@ -195,6 +195,9 @@ pub struct RevisionView {
     /// Describes each external secret and config that the revision mounts in an earlier version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier_versions: Vec<String>,
+    /// The command that takes code and data back to before this revision, while that is possible.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo: Option<String>,
 }
 
 open_enum! {

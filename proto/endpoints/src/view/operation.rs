@@ -90,13 +90,15 @@ impl From<&DataWork> for OperationKind {
 open_enum! {
     /// The phase of an operation. Between `waiting` and its end, a backup is `capturing`,
     /// `uploading` and `verifying`, and a restore is `filling`, `stopping` and `switched`. A move
-    /// and an upgrade have `finishing` before `switched`.
+    /// and an upgrade have `finishing` before `switched`. An operation of a rollback is `filled` while
+    /// it waits for the others.
     pub enum OperationPhase {
         Waiting = "waiting",
         Capturing = "capturing",
         Uploading = "uploading",
         Verifying = "verifying",
         Filling = "filling",
+        Filled = "filled",
         Stopping = "stopping",
         Finishing = "finishing",
         Switched = "switched",
@@ -113,6 +115,7 @@ impl From<DataPhase> for OperationPhase {
             DataPhase::Uploading => OperationPhase::Uploading,
             DataPhase::Verifying => OperationPhase::Verifying,
             DataPhase::Filling => OperationPhase::Filling,
+            DataPhase::Filled => OperationPhase::Filled,
             DataPhase::Stopping => OperationPhase::Stopping,
             DataPhase::Finishing => OperationPhase::Finishing,
             DataPhase::Switched => OperationPhase::Switched,

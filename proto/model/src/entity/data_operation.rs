@@ -92,8 +92,19 @@ impl DataOperation {
         match &self.work {
             DataWork::Upgrade(work) => Some(&work.revision),
             DataWork::Promote(work) => work.revision.as_ref(),
-            DataWork::Backup(_) | DataWork::Restore(_) | DataWork::Move(_) => None,
+            DataWork::Restore(work) => work.revision.as_ref(),
+            DataWork::Backup(_) | DataWork::Move(_) => None,
         }
+    }
+
+    /// Returns true for one of the restores and promotions of an undo.
+    pub fn is_undo(&self) -> bool {
+        self.tied_revision().is_some_and(|tied| !tied.locked_services.is_empty())
+    }
+
+    /// Returns true if it belongs to an undo that stops all of this service.
+    pub fn locks_service(&self, service: &ServiceName) -> bool {
+        self.tied_revision().is_some_and(|tied| tied.locked_services.contains(service))
     }
 
     /// Returns the details of a promotion, or `None` for other work.
@@ -190,6 +201,9 @@ pub struct RestoreWork {
     pub member: Option<ServiceName>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
+    /// Set by `rollback --restore-data`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<TiedRevision>,
 }
 
 impl RestoreWork {
@@ -353,6 +367,7 @@ pub struct LostPrimary {
 /// | promotion | `waiting`, `stopping`, `switched`, `succeeded` |
 /// | move, upgrade | `waiting`, `filling`, `stopping`, `finishing`, `switched`, `succeeded` |
 ///
+/// The operations of an undo have `filled` before `stopping`.
 /// Each phase can lead to `failed`, but `switched` only while parts are overwritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -365,6 +380,8 @@ pub enum DataPhase {
     Verifying,
     /// New copies are written while the services run.
     Filling,
+    /// The copies are whole, and those of another group of the same undo are not.
+    Filled,
     /// The scheduler stops the services. Except in a move or an upgrade, the copies are whole and synced.
     Stopping,
     /// The services have stopped, and a move sends their last changes, or an upgrade loads their data.
@@ -384,6 +401,7 @@ impl DataPhase {
             DataPhase::Uploading => "uploading",
             DataPhase::Verifying => "verifying",
             DataPhase::Filling => "filling",
+            DataPhase::Filled => "filled",
             DataPhase::Stopping => "stopping",
             DataPhase::Finishing => "finishing",
             DataPhase::Switched => "switched",

@@ -5,6 +5,7 @@ use crate::indexed::Derived;
 use crate::local_backup::Incarnation;
 use crate::new_code::NewCode;
 use crate::spec::{DeploymentSpec, ServiceSpec, UpdateOrder};
+use crate::undo::ReplacedPart;
 use crate::{
     DeploymentName, Fault, Identity, Millis, NodeId, ReplicaId, Revision, ServiceName, WallMs,
 };
@@ -175,12 +176,20 @@ pub struct RevisionRecord {
     /// Set if it changes an image or runs a job in a deployment with data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_code: Option<NewCode>,
+    /// The data that it has replaced, if it is an undo.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced_data: Vec<ReplacedPart>,
     /// Follows from `spec` and `with_anonymous_volumes`. Change those only in a clone of the record.
     #[serde(skip)]
     pub group_index: Derived<GroupIndex>,
 }
 
 impl RevisionRecord {
+    /// Returns true for a rollback that has also taken the data back.
+    pub fn is_undo(&self) -> bool {
+        !self.replaced_data.is_empty()
+    }
+
     /// Returns the failure's details plus `revision`, `code` and `message`; empty if there is no
     /// failure.
     pub fn failure_details(&self) -> BTreeMap<String, String> {

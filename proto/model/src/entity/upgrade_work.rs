@@ -56,6 +56,10 @@ pub struct TiedRevision {
     pub number: Revision,
     /// Dropped at the switch or the failure, because an ended operation outlives its deployment.
     pub pending: Option<Box<PendingRevision>>,
+    /// The services that stop for an undo, whether or not they mount data. Empty for an upgrade and
+    /// for the way back from one.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub locked_services: BTreeSet<ServiceName>,
 }
 
 /// A command that was accepted, with its sender, and that takes effect later.
@@ -84,6 +88,14 @@ impl TiedRevision {
         match &self.pending.as_ref()?.command {
             RevisionCommand::Apply(apply) => Some(apply),
             RevisionCommand::Rollback(_) => None,
+        }
+    }
+
+    /// Returns the rollback that waits for the switch.
+    pub fn pending_rollback(&self) -> Option<&Rollback> {
+        match &self.pending.as_ref()?.command {
+            RevisionCommand::Apply(_) => None,
+            RevisionCommand::Rollback(rollback) => Some(rollback),
         }
     }
 }

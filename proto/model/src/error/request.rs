@@ -11,6 +11,8 @@ texts! {
     "retry_after": with_retry_after_seconds, retry_after_seconds;
     /// The name of the consent that overcomes a refusal.
     "confirm": with_confirmation, confirmation;
+    /// The token of the data that a question about `rollback --restore-data` lists.
+    "data_choice": with_data_choice, data_choice;
     /// The items that a deployment would add to its reach, separated by `, `.
     "additions": with_additions, additions;
     /// The changes that need the privileged right, as the message shows them, with `; ` between them.

@@ -3,14 +3,14 @@
 use super::apply::{finish, print_warning};
 use super::plan;
 use crate::connect::client::Client;
-use crate::output::show;
-use crate::output::{guards, work};
+use crate::output::{guards, notice, show, work};
 use crate::wait::progress::{notify_stopped, parse_timeout};
 use crate::wait::upgrades;
-use crate::{Globals, Outcome, project};
+use crate::{Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::PlanRollback;
 use jaco_endpoints::view::{RevisionView, RollbackRequest};
+use jaco_model::Fault;
 
 /// return a deployment to an earlier revision
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -34,7 +34,7 @@ pub(crate) struct Rollback {
     /// replace mounted project files even if a container has changed them
     #[argh(switch)]
     discard_writes: bool,
-    /// across an upgrade of PostgreSQL, also return to its data of that time
+    /// also return to the data from before that deploy or upgrade
     #[argh(switch)]
     restore_data: bool,
 }
@@ -65,6 +65,7 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
             }
             Err(failure) if !body.accept_switch && upgrades::confirm_switch(globals, &failure)? => {
                 body.accept_switch = true;
+                body.data_choice = failure.fault().and_then(Fault::data_choice).map(str::to_owned);
             }
             outcome => break outcome?,
         }
@@ -88,7 +89,18 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
         notify_stopped(globals, &applied.deployment);
     }
     let limit = if verb.detach || is_stopped { None } else { Some(limit) };
-    finish(globals, client, applied, &headline, limit)
+    let undo = applied.undo.clone();
+    let outcome = finish(globals, client, applied, &headline, limit);
+    // Also after a failed rollout, which may be the reason to return.
+    if let Some(undo) = undo
+        && globals.output == Format::Table
+    {
+        notice(
+            globals,
+            &format!("The replaced data stays for seven days; to return to it: {undo}"),
+        );
+    }
+    outcome
 }
 
 /// Prints the revision that the daemon would restore, and the plan for it.

@@ -172,6 +172,7 @@ pub(super) fn activity(operation: &OperationView) -> String {
         }
         OperationPhase::Waiting => "preparing".to_owned(),
         OperationPhase::Filling => format!("copying the data to {node}"),
+        OperationPhase::Filled => "waiting for the data of the other services".to_owned(),
         OperationPhase::Stopping => "stopping the services".to_owned(),
         OperationPhase::Finishing => "sending the last changes".to_owned(),
         OperationPhase::Switched | OperationPhase::Succeeded => format!("switched to {node}"),

@@ -28,7 +28,9 @@ pub use deploy::converged::is_converged;
 pub use deploy::deleted::{deletion_obstacle, is_deleted, nodes_to_clear};
 pub use deploy::goal::Goal;
 pub use deploy::replicas::{explain_stop, last_failure, misplaced_replicas};
-pub use jobs::job_notices::{rollback_warnings, unawaited_notices, waiver_of};
+pub use jobs::job_notices::{
+    rollback_route_warnings, rollback_warnings, unawaited_notices, waiver_of,
+};
 pub use jobs::schedules::{last_run, schedule_failure, schedule_problem, shown_run};
 pub use traffic::certificate_status::{
     CertificateAlarm, CertificateStatus, custom_certificate_alarm,

@@ -76,6 +76,7 @@ pub use rules::deploy::instances::{
 };
 pub use rules::deploy::retirement::why_retired;
 pub use rules::deploy::stopped::stopped_fault;
+pub use rules::deploy::way_back::{ReturningGroup, ReturningPart, WayBack};
 pub use rules::follow::conditions::check_follow_rights;
 pub use rules::follow::image_follow::FollowedImage;
 pub use rules::follow::update_backups::UpdateBackups;

@@ -61,7 +61,7 @@ use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault};
 use left_data::NewMounts;
 
-pub(crate) use changes::{list_changes, list_rollback_changes};
+pub(crate) use changes::{list_changes, list_rollback_changes, list_undo_changes};
 pub use changes::{restart_warnings, scale_warnings};
 pub(crate) use existing_data::settle_constraints;
 pub(crate) use file_systems::file_system_notices;

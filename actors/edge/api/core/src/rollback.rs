@@ -1,7 +1,9 @@
 //! Decides and previews a rollback.
 //!
-//! Only the state machine chooses the revision to restore, in `apply/deploy.rs`. The functions
+//! Only the state machine chooses the revision to restore, in `apply/deploy/rollback.rs`. The functions
 //! learn its choice by applying the command to a copy of the state.
+
+mod undo;
 
 use crate::backups::forecast;
 use crate::data;
@@ -16,8 +18,8 @@ use jaco_model::command::{Command, Reply, Rollback};
 use jaco_model::entity::RevisionRecord;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision};
 use jaco_queries::earlier_versions;
-use jaco_reports::rollback_warnings;
-use jaco_state::{Candidate, State};
+use jaco_reports::{rollback_route_warnings, rollback_warnings};
+use jaco_state::{Candidate, State, WayBack};
 use std::collections::BTreeSet;
 
 /// The result of [`decide`], with fields like those of [`crate::Decision`].
@@ -40,18 +42,27 @@ pub fn decide(
     facts: &Facts,
 ) -> Result<Decision, Undecided> {
     let state = &*facts.state;
-    let command = Rollback {
-        deployment: deployment.clone(),
-        to: request.to.map(Revision),
-        cause: None,
-        discard_writes: request.discard_writes,
-        expected_revision: request.expect_revision.map(Revision),
-        restore_data: None,
-    };
+    let mut command = plain_command(deployment, request);
+    let mut way_back = None;
+    if request.restore_data {
+        if let Some(decision) = undo::repetition(state, &command) {
+            return Ok(decision);
+        }
+        if state.has_change_to_undo(deployment, command.to) {
+            let way = state.way_back(deployment, command.to)?;
+            command.to = Some(way.to);
+            way_back = Some(way);
+        }
+    }
     let trial = facts.try_command(&Requester::local(), Command::Rollback(command.clone()));
     let mut decision =
         Decision { command, warnings: Vec::new(), objections: Objections::default() };
-    let Ok((after, _)) = trial else { return Ok(decision) };
+    let after = match trial {
+        Ok((after, _)) => after,
+        // The leader might accept the command, and take the code back without the data.
+        Err(fault) if request.restore_data => return Err(fault.into()),
+        Err(_) => return Ok(decision),
+    };
     let (Some(current), Some(restored)) = (state.current(deployment), after.current(deployment))
     else {
         return Ok(decision);
@@ -66,22 +77,61 @@ pub fn decide(
     }
     decision.warnings.extend(earlier_version_warnings(&after, deployment));
     let is_visible = |name: &DeploymentName| requester.rights.reads(name);
-    decision.warnings.extend(rollback_warnings(&after, deployment, &is_visible));
+    decision.warnings.extend(if way_back.is_some() {
+        rollback_route_warnings(&after, deployment, &is_visible)
+    } else {
+        rollback_warnings(&after, deployment, &is_visible)
+    });
     let mut findings = Findings::default();
     if requester.rights.deploys(deployment) {
         check_privileges(state, &requester.rights, restored)?;
         findings.warn(WarningKind::LessProtection, forecast::of_revision(facts, &restored.spec)?);
     }
-    decision.command.restore_data =
-        data::list_rollback_changes(request, facts, &decision.command, restored, &mut findings)?;
-    if decision.command.restore_data.is_some() {
-        // The data was chosen for this revision.
-        decision.command.to = restored.restored_from;
+    let command = &mut decision.command;
+    if let Some(way) = &way_back {
+        data::list_undo_changes(facts, command, restored, &mut findings)?;
+        add_undo(requester, facts, way, command)?;
+        undo::check_images(facts, current, restored, &mut findings)?;
+        undo::ask(request, state, current, way, &mut findings)?;
+    } else {
+        command.restore_data =
+            data::list_rollback_changes(request, facts, command, restored, &mut findings)?;
+        if command.restore_data.is_some() {
+            // The data was chosen for this revision.
+            command.to = restored.restored_from;
+        }
     }
     let (warnings, objections) = findings.finish();
     decision.warnings.extend(warnings);
     decision.objections.extend(objections.to_vec());
     Ok(decision)
+}
+
+fn plain_command(deployment: &DeploymentName, request: &RollbackRequest) -> Rollback {
+    Rollback {
+        deployment: deployment.clone(),
+        to: request.to.map(Revision),
+        cause: None,
+        discard_writes: request.discard_writes,
+        expected_revision: request.expect_revision.map(Revision),
+        restore_data: None,
+        undo: None,
+    }
+}
+
+/// Gives a command its data, and tries it, so that no refusal follows the user's answer.
+fn add_undo(
+    requester: &Requester,
+    facts: &Facts,
+    way: &WayBack,
+    command: &mut Rollback,
+) -> Result<(), Fault> {
+    let name = &command.deployment;
+    let current = facts.state.current(name).map(|record| record.number);
+    let sender = if requester.rights.deploys(name) { requester } else { &Requester::local() };
+    command.expected_revision = command.expected_revision.or(current);
+    command.undo = Some(Box::new(way.choice()));
+    facts.try_command(sender, Command::Rollback(command.clone())).map(drop)
 }
 
 /// Returns the revision that `decision` restores, and its effect.
@@ -96,7 +146,13 @@ pub fn plan(
     let state = &*facts.state;
     let deployment = &decision.command.deployment;
     // The plan is that of the revision, which begins after the data has returned.
-    let command = Command::Rollback(Rollback { restore_data: None, ..decision.command.clone() });
+    let mut rollback = Rollback { restore_data: None, ..decision.command.clone() };
+    let undo = rollback.undo.take();
+    if undo.as_ref().is_some_and(|choice| choice.sources.is_empty()) {
+        // It is done already.
+        rollback.to = state.current(deployment).map(|record| record.number);
+    }
+    let command = Command::Rollback(rollback);
     let sender = if requester.rights.deploys(deployment) { requester } else { &Requester::local() };
     let (after, reply) = facts.try_command(sender, command.clone())?;
     let Reply::Revised { restored: Some(number), .. } = reply else { return Err(no_revision()) };
@@ -110,7 +166,16 @@ pub fn plan(
     // Only an apply starts stopped services.
     plan.started.clear();
     plan.warnings.extend(decision.warnings.iter().cloned());
-    let objections = decision.objections.to_vec();
+    let mut objections = decision.objections.to_vec();
+    if undo.is_some() {
+        let services = &restored.spec.services;
+        let is_job =
+            |name: &str| services.get(name).is_some_and(|own| restored.spec.job(own).is_some());
+        plan.changes.retain(|change| !is_job(&change.service));
+        // A preview pulls no image, so it cannot tell that none can be had.
+        plan.warnings
+            .extend(objections.extract_if(.., |own| own.code == ErrorCode::ImagePullFailed));
+    }
     let project_data = crate::plan::project_data(state, &restored.spec);
     let preview = PreviewView { plan, objections, project_data, ..PreviewView::default() };
     Ok((restored, preview))

@@ -39,20 +39,27 @@ enum Scope {
     Changes(Vec<DeploymentName>, Vec<Command>),
     /// The containers that use the group's data.
     Group(Box<DataGroup>),
+    /// The containers of these services.
+    Containers(DeploymentName, BTreeSet<ServiceName>),
 }
 
-/// Returns the services that stop for an upgrade of their data, or for the way back, if one has begun.
-fn group_switched_before_revision(before: &State, after: &State) -> Option<DataGroup> {
+/// Returns what stops for an upgrade of data, for the way back or for an undo, if one has begun.
+fn stopped_before_revision(before: &State, after: &State) -> Option<Scope> {
     let mut begun =
         after.open_operations().filter(|open| !before.data_operations.contains_key(&open.id));
-    after.group_affected_by(begun.find(|open| open.tied_revision().is_some())?)
+    let operation = begun.find(|open| open.tied_revision().is_some())?;
+    if operation.is_undo() {
+        let services = operation.tied_revision()?.locked_services.clone();
+        return Some(Scope::Containers(operation.group.deployment.clone(), services));
+    }
+    Some(Scope::Group(Box::new(after.group_affected_by(operation)?)))
 }
 
 impl Impact {
     /// Returns the impact of commands, of which the first turns `before` into `after`.
     pub fn of(before: Arc<State>, after: State, commands: &[Command]) -> Option<Impact> {
-        if let Some(group) = group_switched_before_revision(&before, &after) {
-            return Some(Impact::of_switch(before, &group));
+        if let Some(scope) = stopped_before_revision(&before, &after) {
+            return Some(Impact::of_stop_for_switch(before, scope));
         }
         let changes = |names: Vec<DeploymentName>| Scope::Changes(names, commands.to_vec());
         let (disruption, scope) = match commands.first()? {
@@ -92,12 +99,11 @@ impl Impact {
     /// Returns the impact of a restore or promotion. Like a deletion, its switch ends all work in
     /// the containers that use the data.
     pub fn of_switch(state: Arc<State>, group: &DataGroup) -> Impact {
-        Impact {
-            before: state.clone(),
-            after: state,
-            disruption: Disruption::Delete,
-            scope: Scope::Group(Box::new(group.clone())),
-        }
+        Impact::of_stop_for_switch(state, Scope::Group(Box::new(group.clone())))
+    }
+
+    fn of_stop_for_switch(state: Arc<State>, scope: Scope) -> Impact {
+        Impact { before: state.clone(), after: state, disruption: Disruption::Delete, scope }
     }
 
     /// Returns the impact of a move. Like a drain, it waits for the runs that use the data, and ends
@@ -162,6 +168,11 @@ impl Impact {
                 all.filter(|work| services.is_empty() || is_meant(work)).collect()
             }
             Scope::Changes(names, _) => names.iter().flat_map(|name| state.work_of(name)).collect(),
+            Scope::Containers(name, services) => {
+                let all = state.work_of(name);
+                all.filter(|work| work.container().is_some() && services.contains(work.service))
+                    .collect()
+            }
             Scope::Group(group) => {
                 let users = state.group_instances(group);
                 let all = state.work_of(&group.key.deployment);

@@ -182,6 +182,8 @@ pub(crate) fn applied(
         warnings,
         restores: Vec::new(),
         operation,
+        further_operations: Vec::new(),
+        undo: None,
         work: Vec::new(),
         backup: announcement.backup,
         left_out: announcement.left_out,
@@ -282,6 +284,7 @@ pub(crate) fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
         summary: record.summary.to_string(),
         changes: changes(state, record),
         earlier_versions: Vec::from_iter(jaco_queries::earlier_versions(state, record)),
+        undo: state.undo_command(&record.spec.name, record.number),
     }
 }
 

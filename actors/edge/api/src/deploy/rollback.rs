@@ -1,6 +1,7 @@
 //! Handlers that perform and preview a rollback, from one [`rollback::decide`].
 
 use crate::access::caller::Caller;
+use crate::data::volume_backups::operations;
 use crate::deploy::apply::gather::{self, Gatherer, Goal};
 use crate::deploy::deployments::{applied, revision};
 use crate::deploy::files;
@@ -14,6 +15,8 @@ use jaco_api_core::{Facts, rollback};
 use jaco_endpoints::view::{AppliedView, RollbackPreviewView, RollbackRequest};
 use jaco_endpoints::{PlanRollback, Rollback};
 use jaco_model::command::Command;
+use jaco_model::{DeploymentName, Revision};
+use jaco_state::State;
 use std::sync::Arc;
 
 impl Handle for Rollback {
@@ -28,8 +31,33 @@ impl Handle for Rollback {
             Ok((Command::Rollback(decision.command), (deployment, decision.warnings)))
         };
         let (reply, (deployment, warnings), work) = api.disrupt(&request, prepare).await?;
-        Ok(AppliedView { work, ..applied(&api, &deployment, reply, warnings, started_at)? })
+        let mut view =
+            AppliedView { work, ..applied(&api, &deployment, reply, warnings, started_at)? };
+        if self.body.restore_data {
+            describe_undo(&*api.state()?, &deployment, &mut view);
+        }
+        Ok(view)
     }
+}
+
+/// Adds the other operations of an undo that has begun or is done, and the command that undoes it.
+fn describe_undo(state: &State, name: &DeploymentName, view: &mut AppliedView) {
+    let Some(started) = &view.operation else {
+        let number = Revision(view.revision);
+        if state.revision(name, number).is_some_and(|record| record.is_undo()) {
+            view.undo = Some(state.redo_command(name, number));
+        }
+        return;
+    };
+    let first = state.data_operations.get(&started.id).filter(|first| first.is_undo());
+    let Some(first) = first else { return };
+    let later = state.data_operations.range(first.id + 1..).map(|(_, operation)| operation);
+    // One entry has given them consecutive ids.
+    let others = later.take_while(|other| {
+        other.is_undo() && other.group.deployment == *name && other.created_at == first.created_at
+    });
+    view.further_operations = others.map(|other| operations::view(state, other)).collect();
+    view.undo = first.tied_revision().map(|tied| state.redo_command(name, tied.number));
 }
 
 impl Handle for PlanRollback {

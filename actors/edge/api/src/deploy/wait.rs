@@ -342,8 +342,9 @@ impl Watcher {
         if self.query.goal == WaitFor::Stopped {
             return None;
         }
-        // A wait that names no revision has waited for the switch of an upgrade, and so for its revision.
-        if self.query.revision.is_none() && deployment.data_changed_in == Some(deployment.revision)
+        // A wait that names no revision has waited for the switch of an upgrade or undo, and so for its revision.
+        if self.query.revision.is_none()
+            && state.has_begun_with_switch(&self.name, deployment.revision)
         {
             self.revision = deployment.revision;
         }

@@ -124,7 +124,7 @@ fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) 
     let slots = cx.state.replicas_of(&(name.clone(), service.name.clone()));
     let replicas: Vec<Assessment<'_>> = slots.map(|replica| assess(cx.state, replica)).collect();
     let locks = cx.state.restore_locks(name);
-    if let Some(lock) = locks.iter().find(|lock| lock.group.services.contains(&service.name)) {
+    if let Some(lock) = locks.iter().find(|lock| lock.stops(&service.name)) {
         return backup::lock_link(cx, lock.operation);
     }
     if let Some(failure) =

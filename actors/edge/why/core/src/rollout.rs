@@ -23,7 +23,7 @@ pub(crate) fn failure(state: &State, deployment: &Deployment) -> Option<Failure>
     }
     let (fate, hint) = match record.status {
         RevisionStatus::RolledBack => {
-            ("was rolled back", "correct the cause and apply again".to_owned())
+            ("was rolled back", state.ways_after_automatic_rollback(&deployment.name))
         }
         _ => ("is paused", state.ways_after_paused_rollout(&deployment.name)),
     };

@@ -84,6 +84,7 @@ impl Mover {
             DataPhase::Switched
             | DataPhase::Succeeded
             | DataPhase::Failed
+            | DataPhase::Filled
             | DataPhase::Capturing
             | DataPhase::Uploading
             | DataPhase::Verifying => MoveStep::End,

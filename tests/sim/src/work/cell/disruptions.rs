@@ -135,6 +135,7 @@ fn rollback() -> Command {
         cause: None,
         discard_writes: false,
         restore_data: None,
+        undo: None,
         expected_revision: None,
     })
 }

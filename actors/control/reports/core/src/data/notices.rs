@@ -2,7 +2,7 @@
 //! replaced data.
 
 use jaco_model::data::{linked_services, mounts_any};
-use jaco_model::entity::{DataOperation, GroupKey, Slot, Standby, StandbyPhase};
+use jaco_model::entity::{DataOperation, DataPhase, GroupKey, Slot, Standby, StandbyPhase};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{ErrorCode, Fault, WallMs};
@@ -97,6 +97,11 @@ fn renamed(old: &str, new: &GroupKey, restore: &str, other_target: Option<&str>)
 
 /// Returns the command that promotes the data which an operation has replaced.
 pub fn undo_command(state: &State, operation: &DataOperation) -> Option<String> {
+    if operation.is_undo() {
+        let number = operation.tied_revision()?.number;
+        let has_succeeded = operation.phase == DataPhase::Succeeded;
+        return has_succeeded.then(|| state.redo_command(&operation.group.deployment, number));
+    }
     let replaced = replaced_set(state, operation)?;
     if let Some(tied) = operation.tied_revision() {
         let (name, before) = (&operation.group.deployment, tied.number.0.saturating_sub(1));

@@ -1,6 +1,6 @@
 //! Warnings about rollbacks and work that ends, for the output of `apply` and `rollback`.
 
-use jaco_model::entity::{Desired, Instance, InstanceState, RevisionRecord};
+use jaco_model::entity::{Desired, Instance, InstanceState, RevisionRecord, RevisionStatus};
 use jaco_model::spec::{RestartCondition, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use jaco_queries::{
@@ -10,8 +10,8 @@ use jaco_state::State;
 use jaco_views::{Exemption, Warning};
 
 /// Returns the warnings of the current revision if it is a rollback: the routes that it opens
-/// or closes, the jobs whose effects stay, and those that it ran without success. They name
-/// another deployment only if it `is_visible`.
+/// or closes, the jobs and the data that it does not undo, and the jobs that it ran without success.
+/// They name another deployment only if it `is_visible`.
 pub fn rollback_warnings(
     state: &State,
     name: &DeploymentName,
@@ -19,16 +19,11 @@ pub fn rollback_warnings(
 ) -> Vec<Warning> {
     let current = state.current(name).filter(|record| record.restored_from.is_some());
     let Some(current) = current else { return Vec::new() };
-    let undone = state
-        .deployments
-        .get(name)
-        .and_then(|deployment| state.revision(name, deployment.previous?));
-    let mut warnings = kept_access_warnings(state, current);
-    if let Some(undone) = undone {
-        warnings.extend(rollback_guard_warnings(state, &undone.spec, &current.spec));
-        warnings.extend(maintenance_warnings(&undone.spec, &current.spec));
-        warnings.extend(closed_routes(state, &undone.spec, Some(&current.spec), is_visible));
+    let mut warnings = rollback_route_warnings(state, name, is_visible);
+    if current.is_undo() {
+        return warnings;
     }
+    let undone = undone_revision(state, name);
     for (record, job) in
         undone.iter().flat_map(|record| record.spec.services.values().map(move |job| (record, job)))
     {
@@ -51,7 +46,40 @@ pub fn rollback_warnings(
     warnings.extend(
         current.spec.services.keys().filter_map(|service| failed_job(state, name, service)),
     );
+    // The error of an automatic rollback names the command.
+    if undone.is_some_and(|record| record.status != RevisionStatus::RolledBack)
+        && let Some(command) = state.undo_command_after_rollback(name)
+    {
+        warnings.push(data_stays(&command));
+    }
     warnings
+}
+
+/// Returns those of [`rollback_warnings`] that are about routes.
+pub fn rollback_route_warnings(
+    state: &State,
+    name: &DeploymentName,
+    is_visible: &dyn Fn(&DeploymentName) -> bool,
+) -> Vec<Warning> {
+    let Some(current) = state.current(name) else { return Vec::new() };
+    let mut warnings = kept_access_warnings(state, current);
+    if let Some(undone) = undone_revision(state, name) {
+        warnings.extend(rollback_guard_warnings(state, &undone.spec, &current.spec));
+        warnings.extend(maintenance_warnings(&undone.spec, &current.spec));
+        warnings.extend(closed_routes(state, &undone.spec, Some(&current.spec), is_visible));
+    }
+    warnings
+}
+
+fn undone_revision<'a>(state: &'a State, name: &DeploymentName) -> Option<&'a RevisionRecord> {
+    state.revision(name, state.deployments.get(name)?.previous?).map(|record| &**record)
+}
+
+fn data_stays(undo_command: &str) -> Warning {
+    let message = "the rollback leaves the data as it is, and later code may have changed that";
+    Fault::new(ErrorCode::ValidationFailed, message)
+        .with("reason", "data_stays")
+        .with("hint", format!("`{undo_command}` takes the data back too"))
 }
 
 /// Returns the reason for a job that counts as done only because it is waived.

@@ -7,6 +7,8 @@
 //! and a one-shot that has done its work stays. An instance whose node cannot report is not
 //! retired: the switch ends it, and if the restore fails it may yet return with its node.
 //!
+//! The locks of an undo share their instances, and one step switches all of its operations.
+//!
 //! Tested by `tests/testdata/71_restores.txt` to `73_first_restores.txt`, and `tests/scheduler/data.rs`.
 
 use crate::cluster::singleton;
@@ -20,6 +22,7 @@ use jaco_model::command::{DataStep, Step};
 use jaco_model::entity::{DataPhase, Desired, Instance, RevisionRecord};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{RestoreLock, State};
+use std::collections::BTreeSet;
 
 /// Takes the locked slots out of the service's further decisions, and gives them their reason.
 /// Returns their number.
@@ -53,10 +56,16 @@ pub(crate) fn reconcile(
     revisit: &mut Revisit,
 ) {
     data_leases::keep_timers(state, &record.spec.name, timers);
+    let mut of_undo = BTreeSet::new();
+    let mut free = BTreeSet::new();
     for lock in state.restore_locks(&record.spec.name) {
         let (lost, alive): (Vec<_>, Vec<_>) =
             lock.instances().into_iter().partition(|instance| lock.is_lost(instance));
-        stop_in_order(record, &lock, &alive, decisions, revisit);
+        let mut own = alive.clone();
+        if lock.operation.is_undo() {
+            own.retain(|instance| of_undo.insert(instance.id.clone()));
+        }
+        stop_in_order(record, &lock, &own, decisions, revisit);
         if let Some(source) = lock.operation.source() {
             revisit.mark_unsettled();
             if let Some(change) = moves::step_while_locked(state, &lock, source) {
@@ -75,7 +84,13 @@ pub(crate) fn reconcile(
         }
         is_in_use |= data_leases::await_expiry(state, lock.operation, &lost, timers, revisit);
         is_in_use |= data_leases::await_removed_node(state, &lock.group, revisit);
-        if !is_in_use {
+        if is_in_use {
+            continue;
+        }
+        free.insert(lock.operation.id);
+        let is_undo_free =
+            || state.unswitched_undo(&record.spec.name).iter().all(|own| free.contains(&own.id));
+        if !lock.operation.is_undo() || is_undo_free() {
             decisions
                 .push(Step::Data { change: DataStep::Switch { operation: lock.operation.id } });
         }
@@ -109,6 +124,8 @@ fn canceled_by(lock: &RestoreLock<'_>) -> Fault {
         format!("{key} moves to another node")
     } else if lock.operation.as_upgrade().is_some() {
         format!("the data of {key} is upgraded")
+    } else if lock.operation.is_undo() {
+        format!("a rollback takes the code and data of {} back", key.deployment)
     } else {
         format!("a restore replaces the data of {key}")
     };

@@ -151,6 +151,7 @@ impl<'a> RolloutDraft<'a> {
             cause: self.rollout.reason.clone(),
             discard_writes: false,
             restore_data: None,
+            undo: None,
             expected_revision: Some(self.rollout.to),
         });
     }
@@ -328,7 +329,7 @@ fn rollback_target(
         }
     };
     // An earlier revision cannot read the data, which may have new writes by now.
-    let target = service.deployment.data_changed_in.map_or(target, |oldest| target.max(oldest));
+    let target = state.oldest_revision_for_data(name).map_or(target, |oldest| target.max(oldest));
     if target >= rollout.to || revision_jobs::has_open_job(state, state.revision(name, target)?) {
         return None;
     }

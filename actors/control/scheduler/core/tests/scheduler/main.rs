@@ -15,4 +15,5 @@ mod properties;
 mod route_ports;
 mod schedules;
 mod standbys;
+mod undo;
 mod world;

@@ -11,6 +11,7 @@
 //! | `moves` | the start of a move, and its progress up to the switch |
 //! | `upgrades` | the start of an upgrade and of the way back from it, and its progress up to the switch |
 //! | `tied_revisions` | the revision that begins with a switch |
+//! | `undo` | the restores and promotions that take code and data back together |
 //! | `standbys` | the place of a standby, the reports of its node, and its clones |
 //! | `standby_checks` | which groups cannot have a standby |
 //! | `standby_changes` | the fate of a standby when its group or its nodes change |
@@ -67,6 +68,7 @@ mod sync;
 mod takeovers;
 mod targets;
 pub(super) mod tied_revisions;
+pub(super) mod undo;
 pub(super) mod upgrades;
 pub(super) mod volume;
 pub(super) mod written_file;
@@ -350,6 +352,17 @@ fn abandon(tx: &mut Tx<'_>, operation: &DataOperation, cause: Fault) {
 }
 
 fn end_with(tx: &mut Tx<'_>, operation: &DataOperation, fault: Fault) {
+    if undo::has_ended_with_other(tx.state, operation) {
+        return;
+    }
+    let others = undo::ending_with(tx.state, operation, &fault);
+    end_alone(tx, operation, fault);
+    for (other, fault) in others {
+        end_alone(tx, &other, fault);
+    }
+}
+
+fn end_alone(tx: &mut Tx<'_>, operation: &DataOperation, fault: Fault) {
     let fault = moves::stay_on_source(tx, operation, fault);
     restores::undo(tx, operation);
     standby_promotions::record_failure(tx, operation, &fault);

@@ -7,6 +7,8 @@
 //! | with `run: always` | runs it | as above |
 //! | with `on_rollback` | as above | runs or skips it |
 //!
+//! An undo skips every job, because the data that it brings back has had them.
+//!
 //! A skipped job stays so while its spec is unchanged. Otherwise the next apply would run the old
 //! migration on the new schema. The rotation of a secret or config keeps every waiver.
 //!
@@ -135,6 +137,13 @@ pub(super) fn request_for_rollback(tx: &mut Tx<'_>, name: &DeploymentName) {
             });
         }
     }
+}
+
+/// Lets all jobs of the current revision count as done.
+pub(super) fn skip_all(tx: &mut Tx<'_>, name: &DeploymentName) {
+    let Some(record) = tx.state.current(name).cloned() else { return };
+    let skipped_jobs = jobs(tx.state, &record).map(|(service, _)| service.name.clone()).collect();
+    tx.state.put(RevisionRecord { skipped_jobs, ..RevisionRecord::clone(&record) });
 }
 
 /// Requests another run in each slot whose last instance is up to date and passes `is_due`.

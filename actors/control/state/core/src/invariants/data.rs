@@ -2,7 +2,7 @@
 
 use super::{INTERNAL, Violation, ensure};
 use crate::State;
-use jaco_model::entity::{DataOperation, DataPhase, DataWork, Desired, Role};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, Desired, Role, TiedRevision};
 use std::collections::BTreeSet;
 
 const ONE_OPERATION: u8 = 240;
@@ -21,6 +21,7 @@ impl State {
             })?;
             self.check_open_move(operation)?;
             self.check_tied_revision(operation)?;
+            self.check_undo(operation)?;
             let is_promotion = matches!(operation.work, DataWork::Promote(_));
             if operation.phase != DataPhase::Switched && !is_promotion && !operation.takes_standby()
             {
@@ -99,6 +100,28 @@ impl State {
         ensure(is_tied, LOCKED, || {
             format!("revision {} of {name} is apart from its data", tied.number)
         })
+    }
+
+    /// Checks that the operations of an undo stop their services together and end together, and that none
+    /// of those services runs until all have their data.
+    fn check_undo(&self, operation: &DataOperation) -> Result<(), Violation> {
+        if !operation.is_undo() {
+            return Ok(());
+        }
+        let name = &operation.group.deployment;
+        if operation.phase == DataPhase::Switched {
+            let runs = self.instances_in(name).any(|instance| {
+                operation.locks_service(&instance.service) && instance.status.state.has_process()
+            });
+            return ensure(!runs, LOCKED, || format!("{name} runs during the switch of its undo"));
+        }
+        let pending = operation.tied_revision().and_then(TiedRevision::pending_rollback);
+        let n_groups = pending.and_then(|own| own.undo.as_ref()).map(|choice| choice.sources.len());
+        let is_stopping = |own: &DataOperation| own.phase == DataPhase::Stopping;
+        let all = self.unswitched_undo(name);
+        let is_whole = n_groups == Some(all.len())
+            && all.iter().all(|own| is_stopping(own) == is_stopping(operation));
+        ensure(is_whole, LOCKED, || format!("the operations of the undo of {name} are apart"))
     }
 
     /// Checks that a move has what its phase needs, and that the data stays on its source.

@@ -15,3 +15,4 @@ pub(crate) mod resource;
 pub(crate) mod retirement;
 pub(crate) mod rotation;
 pub(crate) mod stopped;
+pub(crate) mod way_back;

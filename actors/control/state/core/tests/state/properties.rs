@@ -113,6 +113,7 @@ impl Choice {
                 cause: (self.b.is_multiple_of(2)).then(|| Fault::new(ErrorCode::Unhealthy, "bad")),
                 discard_writes: false,
                 restore_data: None,
+                undo: None,
                 expected_revision: (self.b.is_multiple_of(5)).then_some(Revision(2)),
             }),
             5 if self.fits && !self.c.is_multiple_of(4) => self.apply(),

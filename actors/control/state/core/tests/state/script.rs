@@ -63,6 +63,7 @@ pub(crate) fn command(harness: &Harness, line: &Line<'_>) -> Command {
             cause: line.option("cause").map(|code| Fault::new(named(code), "it failed")),
             discard_writes: false,
             restore_data: None,
+            undo: None,
             expected_revision: line.number("expect").map(Revision),
         }),
         "delete" => Command::Delete {

@@ -1,6 +1,6 @@
 //! The list of what an apply, a rollback, a scaling or a restart takes from data or its protection.
 
-use super::major_versions::{self, settled_mounts};
+use super::major_versions::{self, Finding, settled_mounts};
 use super::{
     append_only, data_upgrade, emptied_uploads, former_homes, layouts, left_nodes, lost_paths,
     protection, way_back,
@@ -30,6 +30,24 @@ pub(super) struct NextRevision<'a> {
     /// The user has asked for a start on other data.
     is_start_meant: bool,
     command: Command,
+}
+
+impl<'a> NextRevision<'a> {
+    fn of_rollback(
+        rollback: &Rollback,
+        restored: &'a RevisionRecord,
+        project: &'a ProjectFiles,
+        pull: Pull,
+    ) -> NextRevision<'a> {
+        NextRevision {
+            spec: &restored.spec,
+            images: &restored.images,
+            pull,
+            project,
+            is_start_meant: false,
+            command: Command::Rollback(rollback.clone()),
+        }
+    }
 }
 
 /// Lists what `apply` takes from the data of the current revision, or from its protection. Returns the
@@ -69,18 +87,32 @@ pub(crate) fn list_rollback_changes(
     let revision = restored.restored_from.unwrap_or(restored.number);
     let target = way_back::Target { deployment: &rollback.deployment, revision };
     let needs_versions = request.restore_data || target.is_before_change(&facts.state);
-    let next = NextRevision {
-        spec: &restored.spec,
-        images: &restored.images,
-        pull: if needs_versions { Pull::Brief } else { Pull::Never },
-        project: &ProjectFiles::default(),
-        is_start_meant: false,
-        command: Command::Rollback(rollback.clone()),
-    };
+    let pull = if needs_versions { Pull::Brief } else { Pull::Never };
+    let project = ProjectFiles::default();
+    let next = NextRevision::of_rollback(rollback, restored, &project, pull);
     let found = major_versions::compare(facts, &next)?;
     let (data, handled) = way_back::decide(request, facts, target, &found, findings)?;
     compare_revisions(facts, next, &settled_mounts(&found, &handled), findings)?;
     Ok(data)
+}
+
+/// Lists the same for an undo, whose data has the version of PostgreSQL that `restored` has had.
+pub(crate) fn list_undo_changes(
+    facts: &Facts,
+    rollback: &Rollback,
+    restored: &RevisionRecord,
+    findings: &mut Findings,
+) -> Result<(), Undecided> {
+    let project = ProjectFiles::default();
+    let next = NextRevision::of_rollback(rollback, restored, &project, Pull::Never);
+    let found = major_versions::compare(facts, &next)?;
+    let mut handled = Vec::new();
+    for finding in &found {
+        if let Finding::Mismatch(mismatch) = finding {
+            handled.push(&**mismatch);
+        }
+    }
+    compare_revisions(facts, next, &settled_mounts(&found, &handled), findings)
 }
 
 /// Returns the changes to data that follow from these numbers of replicas.

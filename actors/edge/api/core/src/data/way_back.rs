@@ -1,7 +1,7 @@
 //! Decides what a rollback does about data of another major version of PostgreSQL.
 //!
 //! A rollback touches data only with `--restore-data`. The copy that it then takes is the newest one in
-//! which the restored revision finds its own version.
+//! which the restored revision finds its own version. `rollback/undo.rs` has that flag for other deploys.
 //!
 //! Tested by `tests/previews/upgrades.rs`.
 
@@ -142,8 +142,8 @@ fn no_copy(state: &State, target: Target<'_>, mismatch: &Mismatch) -> Fault {
 
 fn nothing_to_restore(target: Target<'_>) -> Fault {
     let message = format!(
-        "revision {} needs no other major version of PostgreSQL, so --restore-data has no data to \
-         take back",
+        "since revision {}, no new code with a backup has run and PostgreSQL has had no upgrade, so \
+         --restore-data has no data to take back",
         target.revision
     );
     let hint = "roll back without the flag; `jaco volume restore` brings earlier data back";

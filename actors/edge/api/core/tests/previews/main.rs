@@ -18,6 +18,7 @@ mod outcome;
 mod project_data;
 mod replica_volumes;
 mod retired_services;
+mod undo;
 mod upgrades;
 mod world;
 

@@ -186,9 +186,8 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
 fn revision_of(state: &State, operation: &DataOperation) -> Option<u64> {
     let number = operation.tied_revision()?.number;
     let name = &operation.group.deployment;
-    let changed_in = state.deployments.get(name).and_then(|own| own.data_changed_in);
     // A later attempt may have made the revision of that number.
-    let has_switched = changed_in == Some(number)
+    let has_switched = state.has_begun_with_switch(name, number)
         && state.revision(name, number).is_some_and(|own| own.applied_at <= operation.changed_at);
     (operation.fault.is_none() || has_switched).then_some(number.0)
 }

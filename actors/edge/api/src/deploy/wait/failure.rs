@@ -7,8 +7,6 @@ use jaco_model::exit::is_for_memory;
 use jaco_model::{ErrorCode, Fault, Millis, Revision};
 use jaco_state::{ServiceCount, State, deployment_status};
 
-const APPLY_AGAIN: &str = "correct the cause and apply again";
-
 /// Builds the error for the revision `failed`, which the current one has undone.
 pub(super) fn rolled_back(state: &State, deployment: &Deployment, failed: Revision) -> Fault {
     let name = &deployment.name;
@@ -23,7 +21,7 @@ pub(super) fn rolled_back(state: &State, deployment: &Deployment, failed: Revisi
     let fault = Fault::new(ErrorCode::RolledBack, message)
         .with("failed_revision", failed)
         .with("revision", deployment.revision)
-        .with("next", APPLY_AGAIN);
+        .with("next", state.ways_after_automatic_rollback(name));
     match cause {
         Some(cause) => with_cause(fault, &cause),
         None => fault,

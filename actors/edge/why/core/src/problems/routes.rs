@@ -52,7 +52,7 @@ impl Search<'_> {
 fn waits_for_data(state: &State, route: &FailingRoute) -> bool {
     let (deployment, service) = culprit(route);
     let locks = state.restore_locks(&deployment);
-    locks.iter().any(|lock| lock.group.services.contains(&service))
+    locks.iter().any(|lock| lock.stops(&service))
 }
 
 /// Returns true if problems of nodes and paths separate a proxy from all ready replicas.

@@ -47,6 +47,7 @@ pub(crate) fn restore(id: u64, service: &str, phase: DataPhase) -> DataOperation
         skips_jobs: false,
         overwritten: Vec::new(),
         replay: None,
+        revision: None,
     };
     DataOperation { work: DataWork::Restore(work), ..operation(id, service, phase) }
 }

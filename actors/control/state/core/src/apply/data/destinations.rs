@@ -47,15 +47,26 @@ pub(super) fn of(
     node: &NodeId,
 ) -> Result<Vec<Destination>, Fault> {
     let destinations = match_parts(state, group, member, backup)?;
+    check(state, group, member, &destinations, node)?;
+    Ok(destinations)
+}
+
+/// Checks that copies on `node` may replace the destinations of a restore.
+pub(super) fn check(
+    state: &State,
+    group: &DataGroup,
+    member: Option<&ServiceName>,
+    destinations: &[Destination],
+    node: &NodeId,
+) -> Result<(), Fault> {
     if let Some(member) = member {
         check_member_stays(state, group, member, node)?;
     }
-    for destination in &destinations {
+    for destination in destinations {
         check_replaceable(state, group, destination)?;
     }
     let stopped = state.stopped_by_restore(group, member, node);
-    switch_checks::check(state, Work::Restore, &stopped, &destinations, node)?;
-    Ok(destinations)
+    switch_checks::check(state, Work::Restore, &stopped, destinations, node)
 }
 
 /// Rejects the restore of one member away from a node that has or had the data of others.

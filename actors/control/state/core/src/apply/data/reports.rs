@@ -131,7 +131,7 @@ fn advance_operation(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataRe
         DataReport::BackedUp { backup, maintenance, .. } if is_backup && reached != Succeeded => {
             backups::succeed(tx, operation, backup, maintenance);
         }
-        DataReport::Filled { anonymous, .. } if !is_backup && reached < Stopping => {
+        DataReport::Filled { anonymous, .. } if !is_backup && reached < DataPhase::Filled => {
             restores::filled(tx, operation, anonymous);
         }
         DataReport::Overwritten { .. } if operation.is_overwriting() => {

@@ -3,7 +3,7 @@
 use super::destinations::{self, Destination};
 use super::{
     abandon, advance, audit, begin, copies, fail, find, local_backups, lost_operation, moves,
-    promotions, standby_promotions, targets, tied_revisions, upgrades,
+    promotions, standby_promotions, targets, tied_revisions, undo, upgrades,
 };
 use crate::apply::Tx;
 use crate::apply::deploy::restart::request_replacement;
@@ -13,8 +13,8 @@ use crate::{State, host_of};
 use jaco_model::command::NewRestore;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{
-    AuditType, DataOperation, DataPhase, DataWork, Desired, OverwrittenPart, Part, RestoreWork,
-    Role, VolumeCopy,
+    AuditType, DataOperation, DataPhase, DataWork, Desired, OverwrittenPart, Part, Replica,
+    RestoreWork, Role, VolumeCopy,
 };
 use jaco_model::name::replica_in;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
@@ -95,6 +95,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, blocks_start: bool) -> Re
         overwritten: in_place.into_iter().map(overwritten_part).collect(),
         member: new.member.clone(),
         replay: new.replay.clone(),
+        revision: None,
     };
     targets::record_repository(tx, &new.target, work.repository.clone());
     let id = begin(tx, key, &new.target, node, DataWork::Restore(work));
@@ -126,7 +127,7 @@ fn check_covers_lock(state: &State, restored: &DataGroup) -> Result<(), Fault> {
     Err(fault.with("hint", state.ways_after_failure(earlier)))
 }
 
-fn audit_start(tx: &mut Tx<'_>, new: &NewRestore) {
+pub(super) fn audit_start(tx: &mut Tx<'_>, new: &NewRestore) {
     let mut facts = vec![
         ("target", new.target.clone()),
         ("from", new.from.to_string()),
@@ -170,6 +171,9 @@ pub(super) fn filled(tx: &mut Tx<'_>, operation: &DataOperation, anonymous: &[(P
         return fail(tx, operation, fault);
     }
     copies::record_anonymous(tx, operation, anonymous);
+    if operation.is_undo() {
+        return undo::filled(tx, operation);
+    }
     advance(tx, operation, DataPhase::Stopping);
 }
 
@@ -189,6 +193,10 @@ pub(super) fn check_again(state: &State, operation: &DataOperation) -> Result<()
     let group = state.group(&operation.group).filter(|group| still_fits(state, group, operation));
     let group = group.ok_or_else(|| changed(operation))?;
     match &operation.work {
+        DataWork::Restore(restore) if operation.is_undo() => {
+            let all = undo::destinations_of(state, &group, restore).unwrap_or_default();
+            destinations::check(state, &group, restore.member.as_ref(), &all, &operation.node)
+        }
         DataWork::Restore(restore) => {
             let member = restore.member.as_ref();
             destinations::of(state, &group, member, &restore.backup, &operation.node).map(drop)
@@ -209,6 +217,9 @@ pub(super) fn still_fits(state: &State, group: &DataGroup, operation: &DataOpera
         return false;
     }
     match &operation.work {
+        DataWork::Restore(restore) if operation.is_undo() => {
+            undo::destinations_of(state, group, restore).is_some()
+        }
         DataWork::Restore(restore) => destinations::still_fit(state, group, restore),
         DataWork::Promote(work) => promotions::destinations(state, group, work).is_some(),
         DataWork::Move(work) => moves::destinations(state, group, work).is_some(),
@@ -246,10 +257,11 @@ pub(super) fn undo(tx: &mut Tx<'_>, operation: &DataOperation) {
             tx.state.take::<VolumeCopy>(&key);
         }
     }
-    if let Some(group) = tx.state.group_affected_by(operation)
-        && matches!(operation.phase, DataPhase::Stopping | DataPhase::Finishing)
-    {
-        request_start(tx, &group);
+    if matches!(operation.phase, DataPhase::Stopping | DataPhase::Finishing) {
+        if let Some(group) = tx.state.group_affected_by(operation) {
+            request_start(tx, &group);
+        }
+        request_start_of_locked(tx, operation);
     }
 }
 
@@ -259,12 +271,27 @@ pub(super) fn request_start(tx: &mut Tx<'_>, group: &DataGroup) {
     let state = tx.state.clone();
     for (service, slot) in state.group_slots(group) {
         let id = replica_in(&group.key.deployment, &service.name, &slot);
-        let replica =
-            state.replicas.get(&id).filter(|replica| state.interruption(replica).is_none());
-        if let Some(replica) = replica
-            && state.instances_of(&id).all(|instance| instance.desired == Desired::Stop)
-        {
-            request_replacement(tx, replica);
+        if let Some(replica) = state.replicas.get(&id) {
+            request_if_stopped(tx, &state, replica);
         }
+    }
+}
+
+/// Does the same for all services that an undo has stopped.
+pub(super) fn request_start_of_locked(tx: &mut Tx<'_>, operation: &DataOperation) {
+    let Some(tied) = operation.tied_revision() else { return };
+    let state = tx.state.clone();
+    for service in &tied.locked_services {
+        for replica in state.replicas_of(&(operation.group.deployment.clone(), service.clone())) {
+            request_if_stopped(tx, &state, replica);
+        }
+    }
+}
+
+fn request_if_stopped(tx: &mut Tx<'_>, before: &State, replica: &Replica) {
+    if before.interruption(replica).is_none()
+        && before.instances_of(&replica.id).all(|instance| instance.desired == Desired::Stop)
+    {
+        request_replacement(tx, replica);
     }
 }

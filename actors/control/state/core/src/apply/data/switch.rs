@@ -7,7 +7,7 @@
 use super::{
     advance, audit, copies, data_constraints, directories, fail, groups, mounted_volumes,
     moved_paths, moves, restores, retired_services, standby_changes, takeovers, tied_revisions,
-    volume,
+    undo, volume,
 };
 use crate::apply::deploy::new_code;
 use crate::apply::deploy::report::end_instance;
@@ -29,6 +29,9 @@ use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::sync::Arc;
 
 pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), Fault> {
+    if operation.is_undo() {
+        return undo::switch_all(tx, operation);
+    }
     let before = tx.state.clone();
     let key = &operation.group;
     let Some(lock) = lock_ready_to_switch(&before, operation) else {
@@ -81,7 +84,7 @@ pub(super) fn replace_data(tx: &mut Tx<'_>, before: &State, lock: &RestoreLock<'
 }
 
 /// Returns the lock of an operation whose instances have all stopped or are lost.
-fn lock_ready_to_switch<'a>(
+pub(super) fn lock_ready_to_switch<'a>(
     state: &'a State,
     operation: &DataOperation,
 ) -> Option<RestoreLock<'a>> {
@@ -116,6 +119,10 @@ fn end_lost(tx: &mut Tx<'_>, operation: &DataOperation, instance: &Instance) {
 
 /// Repeats or waives the jobs whose work the new data lacks.
 fn decide_jobs(tx: &mut Tx<'_>, before: &State, group: &DataGroup, operation: &DataOperation) {
+    // The revision of an undo skips its own jobs, and the current one must keep its record.
+    if operation.is_undo() {
+        return;
+    }
     let (point, skips_jobs) = match &operation.work {
         DataWork::Restore(restore) => (restore.data_as_of(), restore.skips_jobs),
         DataWork::Promote(promotion) => (promotion.data_as_of, promotion.skips_jobs),

@@ -3,6 +3,7 @@
 //! The apply or rollback is tried when it arrives, undone, and kept in the operation. The entry of the
 //! switch then replaces the data and runs the command, or does neither. So no state has the image of
 //! one major version with the data of another, and a failure needs no rollback (ADR 0109).
+//! `undo.rs` ties several operations to one revision in the same way.
 //!
 //! Tested by the scheduler's `tests/scheduler/standbys/upgrades.rs`.
 
@@ -17,6 +18,7 @@ use jaco_model::entity::{
 };
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision};
+use std::collections::BTreeSet;
 
 /// Checks a command by running it, and returns it as pending. It changes nothing.
 pub(super) fn accept(
@@ -39,7 +41,7 @@ pub(super) fn accept(
         let message = format!("\"{name}\" has that revision already, so its data stays as it is");
         return Err(Fault::new(ErrorCode::RevisionConflict, message));
     }
-    Ok(TiedRevision { number, pending: Some(Box::new(pending)) })
+    Ok(TiedRevision { number, pending: Some(Box::new(pending)), locked_services: BTreeSet::new() })
 }
 
 fn run(tx: &mut Tx<'_>, pending: &PendingRevision) -> Result<(), Fault> {
@@ -95,15 +97,9 @@ pub(super) fn switch(tx: &mut Tx<'_>, before: &State, lock: &RestoreLock<'_>) {
     };
     let switched = tx.atomically(|tx| {
         switch::replace_data(tx, before, lock);
-        let mut revised = tx.state.clone();
-        let mut sender = tx.on_behalf_of(pending, &mut revised);
-        // Another deployment may have taken a port or a domain meanwhile.
-        run(&mut sender, pending)?;
-        let Tx { events, changed, .. } = sender;
-        tx.events.extend(events);
-        tx.changed.extend(changed);
-        *tx.state = revised;
-        record_change(tx, operation);
+        make_revision(tx, pending)?;
+        bar_automatic_rollbacks(tx, &operation.group.deployment);
+        update_parts(tx, operation);
         Ok(())
     });
     if let Err(fault) = switched {
@@ -111,15 +107,29 @@ pub(super) fn switch(tx: &mut Tx<'_>, before: &State, lock: &RestoreLock<'_>) {
     }
 }
 
-/// Bars automatic rollbacks, and gives the new primary the path at which the new revision mounts it.
-fn record_change(tx: &mut Tx<'_>, operation: &DataOperation) {
-    let state = tx.state.clone();
-    let name = &operation.group.deployment;
-    if let Some(deployment) = state.deployments.get(name) {
+/// Runs the pending command. It may fail, because another deployment may have taken a port or a domain.
+pub(super) fn make_revision(tx: &mut Tx<'_>, pending: &PendingRevision) -> Result<(), Fault> {
+    let mut revised = tx.state.clone();
+    let mut sender = tx.on_behalf_of(pending, &mut revised);
+    run(&mut sender, pending)?;
+    let Tx { events, changed, .. } = sender;
+    tx.events.extend(events);
+    tx.changed.extend(changed);
+    *tx.state = revised;
+    Ok(())
+}
+
+fn bar_automatic_rollbacks(tx: &mut Tx<'_>, name: &DeploymentName) {
+    if let Some(deployment) = tx.state.deployments.get(name).cloned() {
         let data_changed_in = Some(deployment.revision);
-        tx.state.put(Deployment { data_changed_in, ..Deployment::clone(deployment) });
+        tx.state.put(Deployment { data_changed_in, ..Deployment::clone(&deployment) });
     }
-    let groups = state.groups_of(name);
+}
+
+/// Gives the new primaries the paths at which the new revision mounts them.
+pub(super) fn update_parts(tx: &mut Tx<'_>, operation: &DataOperation) {
+    let state = tx.state.clone();
+    let groups = state.groups_of(&operation.group.deployment);
     for copy in super::restores::copies_of(&state, operation) {
         if let Some((part, _)) = groups.iter().find_map(|group| group.part_of(&copy)) {
             tx.state.put(VolumeCopy { part, ..copy });
@@ -147,7 +157,8 @@ pub(super) fn drop_settled(operation: &mut DataOperation) {
     let tied = match &mut operation.work {
         DataWork::Upgrade(work) => Some(&mut work.revision),
         DataWork::Promote(work) => work.revision.as_mut(),
-        DataWork::Backup(_) | DataWork::Restore(_) | DataWork::Move(_) => None,
+        DataWork::Restore(work) => work.revision.as_mut(),
+        DataWork::Backup(_) | DataWork::Move(_) => None,
     };
     if let Some(tied) = tied
         && operation.phase >= DataPhase::Switched

@@ -13,8 +13,8 @@
 
 use super::destinations::{self, Destination};
 use super::switch_checks::{self, Work};
-use super::{abandon, audit, begin, check_idle, copies, failure, moves, promotions, restores};
-use super::{fail, tied_revisions};
+use super::{audit, begin, check_idle, copies, failure, moves, promotions, restores};
+use super::{fail, tied_revisions, undo};
 use crate::apply::Tx;
 use crate::apply::cluster::node::invalid;
 use crate::rules::data::data_group::DataGroup;
@@ -146,12 +146,8 @@ pub(in crate::apply) fn start_way_back(
     let stopped = tx.state.subgroup(&group, &restored.service);
     promotions::check_right(tx, &stopped)?;
     let node = live_node(tx.state, &group)?;
-    // The switch has made a backup due, which must not delay the way back from a bad upgrade.
-    if let Some(backup) = tx.state.open_operation(&group.key).filter(|open| !open.replaces_data()) {
-        let cause = Fault::new(ErrorCode::RunCanceled, "a rollback has taken its place");
-        let backup = backup.clone();
-        abandon(tx, &backup, cause);
-    }
+    // The switch has made a backup due.
+    undo::give_up_backup(tx, &group.key);
     let state = tx.state.clone();
     let copy = state.copies_of_group(&stopped).find(|copy| copy.key == restored.copy);
     let Some(copy) = copy.filter(|copy| copy.role == Role::Retired && copy.key.node == node) else {

@@ -60,6 +60,7 @@ pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionConten
         failure: None,
         skipped_jobs: BTreeSet::new(),
         new_code: None,
+        replaced_data: Vec::new(),
         group_index: Derived::default(),
     };
     record.with_anonymous_volumes.extend(retired_services::returning(tx.state, &record.spec));

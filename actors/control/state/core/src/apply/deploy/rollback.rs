@@ -3,7 +3,7 @@
 use super::revisions::{self, RevisionContent, create_revision, kept_revisions};
 use super::{check_privileges, conflicts, expect_revision, restart, schedule};
 use crate::State;
-use crate::apply::data::{self, data_placement, tied_revisions, upgrades};
+use crate::apply::data::{self, data_placement, tied_revisions, undo, upgrades};
 use crate::apply::traffic::shared_networks;
 use crate::apply::{Tx, follow, jobs};
 use jaco_model::command::{Reply, Rollback};
@@ -14,14 +14,20 @@ use std::sync::Arc;
 
 pub(in crate::apply) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, Fault> {
     let name = &rollback.deployment;
+    if let Some(reply) = undo::repetition(tx.state, rollback) {
+        return Ok(reply);
+    }
     if rollback.cause.is_some() {
-        // It is not refused during an upgrade, which fails instead.
-        let data_changed_in = tx.live_deployment(name)?.data_changed_in;
-        if rollback.to < data_changed_in {
+        // It is not refused during an upgrade or an undo, which fails instead.
+        tx.live_deployment(name)?;
+        if rollback.to < tx.state.oldest_revision_for_data(name) {
             return Err(schedule::stale(format!("the data of \"{name}\" has another version")));
         }
     } else if let Some(open) = tx.state.operation_before_revision(name) {
         return Err(tied_revisions::refusal(tx.state, open));
+    }
+    if let Some(shown) = &rollback.undo {
+        return tx.atomically(|tx| undo::start(tx, rollback, shown));
     }
     match &rollback.restore_data {
         Some(restored) => tx.atomically(|tx| upgrades::start_way_back(tx, rollback, restored)),
@@ -30,7 +36,10 @@ pub(in crate::apply) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Resul
 }
 
 /// Makes the revision of a rollback.
-pub(in crate::apply) fn restore_revision(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, Fault> {
+pub(in crate::apply) fn restore_revision(
+    tx: &mut Tx<'_>,
+    rollback: &Rollback,
+) -> Result<Reply, Fault> {
     let name = &rollback.deployment;
     let deployment = tx.live_deployment(name)?;
     expect_revision(name, Some(&deployment), rollback.expected_revision)?;
@@ -79,16 +88,37 @@ pub(in crate::apply) fn restore_revision(tx: &mut Tx<'_>, rollback: &Rollback) -
     );
     revisions::reject_images(tx.state, name, rollback.cause.as_ref());
     restart::replace_timed_out(tx, &target.spec);
-    jobs::request_for_rollback(tx, name);
+    if rollback.undo.is_some() {
+        jobs::skip_all(tx, name);
+    } else {
+        jobs::request_for_rollback(tx, name);
+    }
     follow::image_follow::note_rollback(tx, name, rollback.cause.as_ref());
+    record_rollback(tx, rollback, failed, target.number, revision);
+    let restored = Some(target.number);
+    Ok(Reply::Revised { revision, previous: Some(failed), changed: true, restored })
+}
+
+/// Audits the rollback from `failed` to `restored`, which has made `revision`, and tells a follow of it.
+fn record_rollback(
+    tx: &mut Tx<'_>,
+    rollback: &Rollback,
+    failed: Revision,
+    restored: Revision,
+    revision: Revision,
+) {
+    let name = &rollback.deployment;
     let mut facts = vec![
         ("deployment", name.to_string()),
         ("revision", revision.to_string()),
-        ("restored", target.number.to_string()),
+        ("restored", restored.to_string()),
     ];
+    if rollback.undo.is_some() {
+        facts.push(("restore_data", "true".to_owned()));
+    }
     match &rollback.cause {
         None => {
-            follow::hold(tx, name, &format!("rolled back to revision {}", target.number));
+            follow::hold(tx, name, &format!("rolled back to revision {restored}"));
             tx.audit(AuditType::Rollback, &facts);
         }
         Some(cause) => {
@@ -98,8 +128,6 @@ pub(in crate::apply) fn restore_revision(tx: &mut Tx<'_>, rollback: &Rollback) -
             tx.audit(AuditType::RolloutRolledBack, &facts);
         }
     }
-    let restored = Some(target.number);
-    Ok(Reply::Revised { revision, previous: Some(failed), changed: true, restored })
 }
 
 /// Restricts the spec of an automatic rollback by the access rules of the failed revision. A person

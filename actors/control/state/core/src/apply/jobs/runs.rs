@@ -22,7 +22,9 @@ mod steps;
 
 pub(in crate::apply) use commands::change;
 pub(in crate::apply) use history::purge;
-pub(in crate::apply) use interruptions::{cancel_stopped, cancel_unconfirmed, stop_commands_in};
+pub(in crate::apply) use interruptions::{
+    cancel_stopped, cancel_unconfirmed, cancel_undone, stop_commands_in,
+};
 pub(in crate::apply) use progress::{
     instance_ended, record_new_jobs, record_progress, report_exec,
 };

@@ -1,6 +1,7 @@
 //! Backups, restores and moves in progress, and the slots that their switches lock.
 
 use super::data_group::DataGroup;
+use super::location::Location;
 use crate::State;
 use crate::rules::deploy::assessment::assess_instance;
 use crate::rules::deploy::instances::host_of;
@@ -8,10 +9,12 @@ use jaco_model::entity::{
     BackupTarget, DataOperation, DataPhase, DataWork, GroupKey, GroupOwner, Instance,
     InstanceState, RestoreWork, Slot,
 };
-use jaco_model::spec::{DeploymentSpec, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId};
+use jaco_model::spec::{Capture, DeploymentSpec, ServiceSpec};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId, ServiceName};
+use std::collections::BTreeMap;
 
-/// A restore, promotion or move that keeps the users of its group's data from running.
+/// A restore, promotion or move that keeps the users of its group's data from running. That of an undo also
+/// keeps all services with other code from running.
 #[derive(Clone, Debug)]
 pub struct RestoreLock<'a> {
     state: &'a State,
@@ -61,7 +64,8 @@ impl State {
         let mut locks = Vec::new();
         for operation in self.locking_operations() {
             if operation.group.deployment == *name
-                && let Some(group) = self.group_affected_by(operation)
+                && let Some(group) =
+                    self.group_affected_by(operation).or_else(|| former_group(operation))
             {
                 locks.push(RestoreLock { state: self, operation, group });
             }
@@ -156,7 +160,9 @@ impl State {
         slot: &Slot,
     ) -> Result<(), Fault> {
         for lock in self.restore_locks(&spec.name) {
-            if self.uses_group(&lock.group, spec, service, slot, None) {
+            if lock.operation.locks_service(&service.name)
+                || self.uses_group(&lock.group, spec, service, slot, None)
+            {
                 return Err(lock.reason());
             }
         }
@@ -170,18 +176,30 @@ impl<'a> RestoreLock<'a> {
         fault.locking_restore().or(fault.locking_move()).is_some()
     }
 
+    /// Returns true if it locks some or all slots of a service.
+    pub fn stops(&self, service: &ServiceName) -> bool {
+        self.group.services.contains(service) || self.operation.locks_service(service)
+    }
+
     /// Returns true if it locks a slot of the current revision, which need not exist yet.
     pub fn covers_slot(&self, spec: &DeploymentSpec, service: &ServiceSpec, slot: &Slot) -> bool {
         let home = self.state.home_of(&spec.name, &service.name, slot);
-        self.state.uses_group(&self.group, spec, service, slot, home)
+        self.operation.locks_service(&service.name)
+            || self.state.uses_group(&self.group, spec, service, slot, home)
     }
 
     /// Returns the instances that must end before the switch. A one-shot that has done its work
-    /// stays, and in a move also one that has failed, so that it does not run again.
+    /// stays, and in a move or an undo also one that has failed, so that it does not run again.
     pub fn instances(&self) -> Vec<&'a Instance> {
         let mut instances = self.state.group_instances(&self.group);
+        if self.operation.is_undo() {
+            instances.retain(|instance| !self.operation.locks_service(&instance.service));
+            let all = self.state.instances_in(&self.group.key.deployment).map(AsRef::as_ref);
+            instances
+                .extend(all.filter(|own: &&Instance| self.operation.locks_service(&own.service)));
+        }
         instances.retain(|instance| !self.state.outlasts_stop(instance));
-        if self.operation.as_move().is_some() {
+        if self.operation.as_move().is_some() || self.operation.is_undo() {
             instances.retain(|instance| !self.state.is_finished(instance));
         }
         instances
@@ -228,6 +246,11 @@ impl<'a> RestoreLock<'a> {
             let reason = Fault::new(ErrorCode::VolumeWaiting, message);
             return reason.with_host(host).with_locking_restore(id);
         }
+        if self.operation.is_undo() {
+            let message = format!("a rollback takes code and data back on {host}{down}");
+            let reason = Fault::new(ErrorCode::VolumeWaiting, message);
+            return reason.with_host(host).with_locking_restore(id);
+        }
         let reason = match fault {
             Some(cause) => {
                 let message = format!("the restore of its data has failed: {}", cause.message);
@@ -241,6 +264,22 @@ impl<'a> RestoreLock<'a> {
         };
         reason.with_host(host).with_locking_restore(id)
     }
+}
+
+/// Stands in for the group of an undo whose revision has that data under another name. Its services must
+/// wait for the marks of the copies all the same.
+fn former_group(operation: &DataOperation) -> Option<DataGroup> {
+    operation.is_undo().then(|| DataGroup {
+        key: operation.group.clone(),
+        services: Vec::new(),
+        location: Location::On(operation.node.clone()),
+        node: Some(operation.node.clone()),
+        parts: Vec::new(),
+        capture: Capture::default(),
+        backup: None,
+        member_backups: BTreeMap::new(),
+        standby: None,
+    })
 }
 
 fn is_locking(operation: &DataOperation) -> bool {

@@ -125,7 +125,7 @@ impl State {
         }
     }
 
-    fn source_of(
+    pub(crate) fn source_of(
         &self,
         record: &RevisionRecord,
         part: &Part,

@@ -40,6 +40,14 @@ impl State {
         })
     }
 
+    /// Returns the operations of the undo that the next revision of a deployment waits for, oldest first.
+    pub fn unswitched_undo(&self, name: &DeploymentName) -> Vec<&DataOperation> {
+        let is_own = |open: &&DataOperation| {
+            open.group.deployment == *name && open.phase < DataPhase::Switched && open.is_undo()
+        };
+        self.open_operations().filter(is_own).collect()
+    }
+
     /// Returns the newest revision before the last upgrade of data in which a service had this image,
     /// unless the service has it now.
     pub fn revision_before_upgrade(

@@ -67,6 +67,13 @@ impl State {
         if self.unsaved_files_of(copy).is_some() || self.is_being_promoted(&copy.key) {
             return None;
         }
+        if self.is_retired_by_undo(copy) {
+            // Its user was told of the seven days, so it waits for no backup.
+            let is_free = copy.is_marked
+                && !self.is_adopted_original(copy)
+                && self.user_of_copy(copy).is_none();
+            return is_free.then(|| copy.changed_at.after(RETIRED_KEPT));
+        }
         self.copy_superseded_at(copy)
     }
 

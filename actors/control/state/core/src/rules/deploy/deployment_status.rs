@@ -155,7 +155,7 @@ impl State {
                 "{apply}, which keeps the upgraded data; `{rollback} --restore-data` takes it back"
             );
         }
-        format!("{apply}, or run `{rollback}`")
+        self.with_undo_of_failure(name, &format!("{apply}, or run `{rollback}`"))
     }
 }
 

@@ -111,7 +111,7 @@ impl State {
         let has_backup = |(_, code): &Deploy<'_>| has_unexpired_backup(code, self.cluster_time());
         // A later one without a backup stays too, or an older backup would pass for that of the last deploy.
         let n_needed = kept.iter().rposition(has_backup).map_or(0, |oldest| oldest + 1);
-        let mut needed = BTreeSet::new();
+        let mut needed = self.needed_undos(name);
         for (record, code) in kept.into_iter().take(n_needed) {
             needed.extend([record.number, code.previous]);
         }
@@ -126,12 +126,8 @@ impl State {
 
     /// Returns the kept revisions with new code, newest first.
     pub(crate) fn deploys(&self, name: &DeploymentName) -> Vec<Deploy<'_>> {
-        let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
-        let records = self.revisions.range(all).map(|(_, record)| &**record);
-        let mut deploys =
-            Vec::from_iter(records.filter_map(|record| Some((record, record.new_code.as_ref()?))));
-        deploys.reverse();
-        deploys
+        let records = self.revisions_of(name).rev();
+        records.filter_map(|record| Some((record, record.new_code.as_ref()?))).collect()
     }
 }
 
@@ -145,7 +141,7 @@ pub(crate) fn has_same_image(
     one == other
 }
 
-fn has_failed(record: &RevisionRecord) -> bool {
+pub(super) fn has_failed(record: &RevisionRecord) -> bool {
     matches!(record.status, RevisionStatus::Failed | RevisionStatus::RolledBack)
         || record.failure.is_some()
 }

@@ -29,6 +29,9 @@ pub fn why_retired(state: &State, instance: &Instance) -> String {
         if operation.as_upgrade().is_some() {
             return "its data is upgraded".to_owned();
         }
+        if operation.is_undo() {
+            return "a rollback takes code and data back".to_owned();
+        }
         return "a restore replaces its data".to_owned();
     }
     if target_hash(state, name, service) != Some(instance.spec_hash.as_str()) {

@@ -1,10 +1,10 @@
-//! Runs that another change ends: a stop, the retirement of their replica, or a rescue.
+//! Runs that another change ends: a stop, the retirement of their replica, an undo, or a rescue.
 
 use super::stop;
 use crate::apply::{Tx, replay};
 use crate::host_of;
 use crate::rules::deploy::retirement::why_retired;
-use jaco_model::entity::Instance;
+use jaco_model::entity::{DataOperation, Instance};
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
 use std::collections::BTreeSet;
@@ -32,6 +32,21 @@ pub(in crate::apply) fn cancel_stopped(
         };
         if is_meant && before.lost_instance(run).is_none() {
             stop(tx, run, Fault::canceled_by_stop());
+        }
+    }
+}
+
+/// Cancels the runs that have waited for the switch of an undo, and would start the undone code. Those of a
+/// schedule have got the new revision.
+pub(in crate::apply) fn cancel_undone(tx: &mut Tx<'_>, operation: &DataOperation) {
+    let Some(tied) = operation.tied_revision() else { return };
+    let before = tx.state.clone();
+    for run in before.active_runs_of(&operation.group.deployment) {
+        if run.instance.is_none()
+            && run.revision < tied.number
+            && operation.locks_service(&run.service)
+        {
+            stop(tx, run, Fault::new(ErrorCode::RunCanceled, "a rollback has taken its code back"));
         }
     }
 }

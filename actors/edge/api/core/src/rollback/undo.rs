@@ -1,0 +1,125 @@
+//! The steps that only a rollback of code and data has: its repetition, the images that it needs, and
+//! its question. [`State::way_back`] chooses the data.
+//!
+//! Tested by `tests/previews/undo.rs`.
+
+use super::Decision;
+use crate::decision::{Findings, Objections};
+use crate::facts::{ConfigQuery, Facts, LayoutQuery, Need, Pull, Undecided};
+use jaco_endpoints::view::RollbackRequest;
+use jaco_model::command::Rollback;
+use jaco_model::entity::{PartKind, RevisionRecord};
+use jaco_model::local_backup::Omission;
+use jaco_model::undo::UndoChoice;
+use jaco_model::{DeploymentName, ErrorCode, Fault, prose};
+use jaco_state::{ReturningPart, State, WayBack, host_of};
+
+/// Returns the decision for a command whose work is in progress or done. It asks nothing, because it
+/// replaces no further data.
+pub(super) fn repetition(state: &State, asked: &Rollback) -> Option<Decision> {
+    let name = &asked.deployment;
+    let objections = Objections::default();
+    if let Some(first) = state.unswitched_undo(name).first() {
+        let pending = first.tied_revision()?.pending_rollback()?;
+        let is_same = asked.to.is_none() || asked.to == pending.to;
+        let command = pending.clone();
+        return is_same.then_some(Decision { command, warnings: Vec::new(), objections });
+    }
+    let to = asked.to.filter(|to| state.has_returned_to(name, *to))?;
+    let current = state.current(name)?.number;
+    let message = format!(
+        "revision {current} has taken code and data back to revision {to} already, so nothing changes"
+    );
+    let notice = Fault::new(ErrorCode::AlreadyExists, message).marked_as_notice();
+    // Should this state be outdated, the state machine finds that no data matches an empty choice.
+    let undo = Some(Box::new(UndoChoice { newest_change: current, sources: Vec::new() }));
+    Some(Decision {
+        command: Rollback { undo, ..asked.clone() },
+        warnings: vec![notice],
+        objections,
+    })
+}
+
+/// Objects to each image of `restored` that no node has or can pull. The services would stay down.
+pub(super) fn check_images(
+    facts: &Facts,
+    current: &RevisionRecord,
+    restored: &RevisionRecord,
+    findings: &mut Findings,
+) -> Result<(), Undecided> {
+    let mut queries = Vec::new();
+    for service in restored.spec.services.values() {
+        let Some(pin) = restored.images.get(&service.name) else { continue };
+        let is_in_use = current.images.get(&service.name) == Some(pin);
+        let query = LayoutQuery { image: ConfigQuery::of(service, pin), pull: Pull::Required };
+        // No job runs again.
+        if !is_in_use && restored.spec.job(service).is_none() && !queries.contains(&query) {
+            queries.push(query);
+        }
+    }
+    let answers = facts.layouts.get_all(&queries, Need::Layouts)?;
+    for (query, answer) in queries.iter().zip(answers) {
+        let Err(cause) = answer else { continue };
+        let reference = &query.image.pin.reference;
+        let message = format!("the earlier image of {reference} is not at hand: {}", cause.message);
+        let hint = format!(
+            "make the image available again; `jaco volume restore {}/ --target @local --at ID` \
+             takes only the data back",
+            restored.spec.name
+        );
+        let fault = Fault::new(ErrorCode::ImagePullFailed, message).with_image(reference);
+        findings.objections.push(fault.with("hint", hint));
+    }
+    Ok(())
+}
+
+/// Asks the question, or checks that the answer was given to the same data.
+pub(super) fn ask(
+    request: &RollbackRequest,
+    state: &State,
+    current: &RevisionRecord,
+    way: &WayBack,
+    findings: &mut Findings,
+) -> Result<(), Fault> {
+    let name = &current.spec.name;
+    // These decide the instant of each part.
+    let choice = format!("{}-{}-{}", current.number, way.newest_change, way.to);
+    if request.data_choice.as_ref().is_some_and(|answered| *answered != choice) {
+        let message =
+            format!("\"{name}\" has changed since the question, so other data would return");
+        let fault = Fault::new(ErrorCode::RevisionConflict, message).with_deployment(name);
+        return Err(fault.with("hint", "nothing was changed; run the command again"));
+    }
+    if !request.accept_switch {
+        let question = Fault::new(ErrorCode::Usage, question(state, name, way));
+        findings.objections.push(question.with_data_choice(choice).asking_to_accept_switch());
+    }
+    Ok(())
+}
+
+fn question(state: &State, name: &DeploymentName, way: &WayBack) -> String {
+    let mut lines = vec![format!("{name} returns to revision {}, with this data:", way.to)];
+    for returning in &way.groups {
+        let host = host_of(state, &returning.node);
+        let time = returning.time;
+        let parts = returning.parts.iter();
+        lines.extend(parts.map(|part| format!("  {} on {host}, as of {time}", describe(part))));
+    }
+    for Omission { services, reason } in &way.staying {
+        lines.push(format!("  other data of {} stays as it is: {reason}", prose::list(services)));
+    }
+    lines.push(format!(
+        "This stops {} for the switch, and runs no job again. Later writes stay in retired copies for \
+         seven days",
+        prose::list(&way.locked_services)
+    ));
+    lines.join("\n")
+}
+
+fn describe(ReturningPart { saved, source, .. }: &ReturningPart) -> String {
+    match (&saved.kind, source.directory()) {
+        (PartKind::Volume(key), _) => format!("volume {key}"),
+        (_, Some(path)) => path.to_owned(),
+        (_, None) => format!("{} of {}", saved.target, saved.service),
+    }
+}

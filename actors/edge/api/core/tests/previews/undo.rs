@@ -1,0 +1,101 @@
+//! Tests of the question and the refusals of a rollback of code and data.
+
+use crate::world::{World, answer, shop};
+use jaco_api_core::{Need, Options, Requester, Undecided, rollback};
+use jaco_endpoints::view::RollbackRequest;
+use jaco_fixtures::data::{backup, report};
+use jaco_model::command::{Command, DataReport};
+use jaco_model::data::ImageLayout;
+use jaco_model::local_backup::{LocalBackup, LocalRepository, RepositoryKey};
+use jaco_model::new_code::DeployBackup;
+use jaco_model::{ErrorCode, Fault};
+
+fn services(version: u32) -> String {
+    format!("db: {{image: 'store:1', volumes: ['data:/data']}}, web: {{image: 'web:{version}'}}")
+}
+
+/// Returns a cluster in which revision 2 has run after its backup.
+fn deployed() -> World {
+    let mut world = World::running(&services(1));
+    let apply = world.decide(&world.compile(&services(2)), Options::default()).command;
+    let index = world.state.applied_index + 1;
+    let time = world.facts().now;
+    // `World::send` would skip the backup.
+    let envelope =
+        jaco_fixtures::envelope(index.into(), time.0, "local", Command::Apply(Box::new(apply)));
+    jaco_state::apply(&mut world.state, index, &envelope).result.unwrap();
+
+    let request = world.state.pending_code(&shop()).unwrap().request;
+    let group = world.state.groups_of(&shop()).remove(0);
+    let node = group.node.unwrap();
+    let backup = backup(time, group.parts.into_iter().map(|(part, _)| part).collect());
+    let outcome = DeployBackup::Stored { id: backup.id.clone(), time, omissions: Vec::new() };
+    let incarnation = world.state.incarnation_of(&shop()).unwrap();
+    let repository = LocalRepository {
+        key: RepositoryKey { deployment: shop(), incarnation, node: node.clone() },
+        backups: vec![LocalBackup { backup, request: Some(request) }],
+        size: 1_000,
+        attempted_at: time,
+        omissions: Vec::new(),
+        is_erased: false,
+    };
+    world.send(report(&node, DataReport::LocalRepository(repository))).unwrap();
+    let stored = DataReport::DeployBackup { deployment: shop(), request, outcome };
+    world.send(report(&node, stored)).unwrap();
+    world.settle();
+    world
+}
+
+/// Fails with the first objection too. Each image is read as `image`.
+fn decide(
+    world: &World,
+    request: &RollbackRequest,
+    image: &Result<ImageLayout, Fault>,
+) -> Result<Command, Fault> {
+    let mut facts = world.facts();
+    loop {
+        match rollback::decide(&Requester::local(), &shop(), request, &facts) {
+            Ok(decision) => {
+                return decision.objections.check().map(|()| Command::Rollback(decision.command));
+            }
+            Err(Undecided::Refused(fault)) => return Err(fault),
+            Err(Undecided::Needs(need)) => match *need {
+                Need::Layouts(queries) => {
+                    for query in queries {
+                        facts.layouts.insert(query, image.clone());
+                    }
+                }
+                other => answer(other, &mut facts),
+            },
+        }
+    }
+}
+
+#[test]
+fn the_answer_holds_only_for_the_data_of_its_question() {
+    let mut world = deployed();
+    let image = Ok(ImageLayout::default());
+    let asked = RollbackRequest { restore_data: true, ..RollbackRequest::default() };
+    let question = decide(&world, &asked, &image).unwrap_err();
+    assert!(question.asks_to_accept_switch(), "{question}");
+    assert!(question.message.contains("\n  volume data on "), "{question}");
+
+    let answered = |choice: &str| RollbackRequest {
+        accept_switch: true,
+        data_choice: Some(choice.to_owned()),
+        ..asked.clone()
+    };
+    let outdated = decide(&world, &answered("other"), &image).unwrap_err();
+    assert_eq!(outdated.code, ErrorCode::RevisionConflict);
+    let command = decide(&world, &answered(question.data_choice().unwrap()), &image).unwrap();
+    world.send(command.clone()).unwrap();
+    assert_eq!(decide(&world, &asked, &image), Ok(command), "a repetition asks nothing");
+}
+
+#[test]
+fn an_image_that_is_gone_refuses_it_before_the_question() {
+    let gone = Err(Fault::new(ErrorCode::ImagePullFailed, "manifest unknown"));
+    let asked = RollbackRequest { restore_data: true, ..RollbackRequest::default() };
+    let refusal = decide(&deployed(), &asked, &gone).unwrap_err();
+    assert!(refusal.message.starts_with("the earlier image of"), "{refusal}");
+}
