@@ -20,6 +20,7 @@ mod sources;
 mod target_data;
 
 use super::new_code::has_same_image;
+use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::{DataGroup, State};
 use changes::Change;
 use jaco_model::data::DataSource;
@@ -225,6 +226,9 @@ fn services_with_other_code(
     target: &RevisionRecord,
     changes: &[Change<'_>],
 ) -> BTreeSet<ServiceName> {
+    if is_injected(InjectedBug::UnlockedCode) {
+        return BTreeSet::new();
+    }
     let name = &target.spec.name;
     let deploys = changes.iter().filter_map(|change| change.record.new_code.as_ref());
     let mut services = BTreeSet::from_iter(deploys.flat_map(|code| &code.services).cloned());
