@@ -56,6 +56,7 @@ pub(crate) fn move_data(world: &mut World) {
     let delete = |deployment: &Deployment| Command::Delete {
         deployment: deployment.name.clone(),
         volumes: false,
+        purge: false,
     };
     let random = &mut world.random;
     let command = match (world.phase, live) {

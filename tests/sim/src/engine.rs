@@ -2,6 +2,7 @@
 //! survives a killed daemon.
 
 mod directories;
+mod set_aside;
 
 pub(crate) use directories::plan_of_copy;
 
@@ -19,6 +20,7 @@ use jaco_runtime_core::{
     ContainerFacts, ContainerPlan, DataMount, Endpoint, EngineEvent, EngineFault, Health,
     NetworkPlan, Observation, ObservedNetwork, ObservedVolume, VolumePlan, Writer,
 };
+use set_aside::SetAside;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -70,6 +72,7 @@ pub(crate) struct Engine {
     pub(crate) files: BTreeMap<String, Disk>,
     /// The markers of the volumes that a restore or move has made or replaced.
     pub(crate) markers: BTreeMap<String, Marker>,
+    set_aside: Vec<SetAside>,
     /// The daemon's notes about the volumes.
     pub(crate) notes: Notes,
     pub(crate) execs: Execs,
@@ -102,6 +105,7 @@ impl Engine {
             volumes: BTreeMap::new(),
             files: BTreeMap::new(),
             markers: BTreeMap::new(),
+            set_aside: Vec::new(),
             notes: Notes::default(),
             execs: Execs::default(),
             made: 0,
@@ -407,6 +411,7 @@ impl Engine {
         self.volumes.clear();
         self.files.clear();
         self.markers.clear();
+        self.set_aside.clear();
         self.notes = Notes::default();
         self.execs = Execs::default();
     }

@@ -1,6 +1,6 @@
 //! The phases of a run: setup, fault injection, and healing until the cluster converges.
 
-use crate::backups::{advance_backups, advance_local_backups};
+use crate::backups::{advance_backups, advance_local_backups, advance_retired_volumes};
 use crate::check::{self, check_acknowledged_writes, check_truth, check_voters, check_words};
 use crate::client::{self, touch};
 use crate::disk::Disk;
@@ -132,6 +132,7 @@ pub(crate) fn tick(world: &mut World) {
     advance_stalls(world);
     advance_undos(world);
     advance_local_backups(world);
+    advance_retired_volumes(world);
     check_words(world);
     let has_writers = world.moves.is_some()
         || world.standbys.is_some()

@@ -37,6 +37,8 @@ pub(crate) enum Owner {
     ClusterBackup(HostId),
     /// A report about local backups, in the host's daemon.
     LocalBackups(HostId),
+    /// A report about the volumes of a retired deployment, in the host's daemon.
+    RetiredVolumes(HostId),
     /// A task for standbys, in the host's daemon.
     Standbys(HostId, Duty),
     /// The report about the run with this number, whose command runs in a replica on the host.
@@ -111,6 +113,7 @@ impl Requests {
             Owner::Volumes(of, _)
             | Owner::ClusterBackup(of)
             | Owner::LocalBackups(of)
+            | Owner::RetiredVolumes(of)
             | Owner::Standbys(of, _)
             | Owner::Command(of, _) => of == host,
             _ => false,
@@ -356,6 +359,7 @@ fn command_ends(world: &mut World, request: Request, answer: Result<Reply, Fault
         | Owner::Volumes(..)
         | Owner::ClusterBackup(_)
         | Owner::LocalBackups(_)
+        | Owner::RetiredVolumes(_)
         | Owner::Standbys(..)
         | Owner::Command(..) => {}
     }

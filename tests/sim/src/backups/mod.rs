@@ -1,7 +1,7 @@
 //! The scenario of backups and restores of volumes: its deployment and its operator.
 //!
-//! `driver`, `holds`, `pauses` and `local` stand in for a node's part, with the product's choice of work.
-//! `checks` has the invariants.
+//! `driver`, `holds`, `pauses`, `local` and `retired` stand in for a node's part, with the product's choice
+//! of work. `checks` has the invariants.
 
 mod checks;
 mod cluster_backup;
@@ -11,6 +11,7 @@ mod holds;
 mod local;
 mod pauses;
 pub(crate) mod records;
+mod retired;
 mod upgrades;
 
 pub(crate) use checks::{
@@ -28,6 +29,7 @@ pub(crate) use local::{
     find_snapshot, takes_all_local_backups,
 };
 pub(crate) use pauses::{check_no_starved_check, pauses_of, run_suspended_checks};
+pub(crate) use retired::advance_retired_volumes;
 
 use crate::bug::Bug;
 use crate::phase::Phase;

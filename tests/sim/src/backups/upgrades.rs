@@ -52,6 +52,7 @@ fn way_back(state: &State) -> Option<Command> {
         discard_writes: false,
         expected_revision: Some(deployment.revision),
         restore_data: Some(RestoredData { service: SINGLETON.into(), copy: newest.key.clone() }),
+        undo: None,
     }))
 }
 

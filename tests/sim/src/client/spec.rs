@@ -47,6 +47,7 @@ pub(crate) fn apply(
         followed: None,
         upgrade: None,
         no_backup: false,
+        recovers: None,
         expected_revision,
         origin: Origin::default(),
         privileged: BTreeMap::new(),

@@ -102,7 +102,10 @@ fn command_for(world: &mut World, action: Action, state: &State) -> Option<Comma
         }
         Action::Apply => apply_shop(world)?,
         Action::Stop => Command::Stop { deployment, services: BTreeSet::new() },
-        Action::Delete => Command::Delete { deployment, volumes: world.random.chance(500) },
+        Action::Delete => {
+            let volumes = world.random.chance(500);
+            crate::client::deletion(world, deployment, volumes)
+        }
     })
 }
 

@@ -205,8 +205,8 @@ pub(super) fn stop(services: impl IntoIterator<Item = Service>) -> Command {
     }
 }
 
-pub(super) fn delete() -> Command {
-    Command::Delete { deployment: name(), volumes: true }
+pub(super) fn delete(world: &crate::world::World) -> Command {
+    crate::client::deletion(world, name(), true)
 }
 
 /// Builds the command that starts work of a kind, a backup or restore that of `group`. Returns `None`
