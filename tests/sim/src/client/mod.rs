@@ -78,12 +78,6 @@ fn write(world: &mut World, client: usize, name: DeploymentName) -> Command {
     with_route(apply(&name, value, image, 2, expected))
 }
 
-/// Builds a deletion. One with volumes purges them, because no simulated node sets volumes aside.
-pub(crate) fn deletion(world: &World, deployment: DeploymentName, volumes: bool) -> Command {
-    let purge = volumes && world.plan.level >= jaco_model::level::RETIRED_DEPLOYMENTS;
-    Command::Delete { deployment, volumes, purge }
-}
-
 fn churn(world: &mut World) -> Command {
     let value = world.clients.next_value();
     let random = &mut world.clients.random;
@@ -96,10 +90,7 @@ fn churn(world: &mut World) -> Command {
             let services = [(ServiceName::from("web"), replicas)].into();
             Command::Scale { deployment: name, services }
         }
-        2 => {
-            let volumes = random.chance(500);
-            deletion(world, name, volumes)
-        }
+        2 => Command::Delete { deployment: name, volumes: random.chance(500), purge: false },
         3 => Command::Stop { deployment: name, services: BTreeSet::new() },
         4 => Command::Start { deployment: name, services: BTreeSet::new() },
         _ => Command::Restart {

@@ -103,8 +103,9 @@ fn command_for(world: &mut World, action: Action, state: &State) -> Option<Comma
         Action::Apply => apply_shop(world)?,
         Action::Stop => Command::Stop { deployment, services: BTreeSet::new() },
         Action::Delete => {
-            let volumes = world.random.chance(500);
-            crate::client::deletion(world, deployment, volumes)
+            let choices = [(false, false), (false, false), (true, false), (true, true)];
+            let (volumes, purge) = world.random.pick(&choices)?;
+            Command::Delete { deployment, volumes, purge }
         }
     })
 }

@@ -205,8 +205,8 @@ pub(super) fn stop(services: impl IntoIterator<Item = Service>) -> Command {
     }
 }
 
-pub(super) fn delete(world: &crate::world::World) -> Command {
-    crate::client::deletion(world, name(), true)
+pub(super) fn delete() -> Command {
+    Command::Delete { deployment: name(), volumes: true, purge: false }
 }
 
 /// Builds the command that starts work of a kind, a backup or restore that of `group`. Returns `None`

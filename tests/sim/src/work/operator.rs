@@ -110,7 +110,7 @@ fn next_command(
     let deployment = state.deployments.get(&office::name());
     if world.phase != Phase::Chaos {
         let is_live = deployment.is_some_and(|deployment| deployment.deleting.is_none());
-        return is_live.then(|| office::delete(world));
+        return is_live.then(office::delete);
     }
     if !operator.random.chance(ACTION_RATE) {
         return None;
@@ -129,7 +129,7 @@ fn next_command(
         Action::StopReplicas => {
             office::stop(Service::ALL.into_iter().filter(|service| *service != Service::Scheduled))
         }
-        Action::Delete => office::delete(world),
+        Action::Delete => office::delete(),
     };
     let disruption =
         if matches!(action, Action::Delete) { Disruption::Delete } else { Disruption::Stop };

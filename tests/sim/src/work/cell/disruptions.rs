@@ -68,10 +68,7 @@ pub(super) fn disrupt(
         }
         Disruption::Rollback => send_command(world, rollback())?,
         Disruption::Stop => send_command(world, office::stop([]))?,
-        Disruption::Delete => {
-            let command = office::delete(world);
-            send_command(world, command)?
-        }
+        Disruption::Delete => send_command(world, office::delete())?,
         Disruption::Drain => send_command(world, drain(node, Drain::Move))?,
         Disruption::ForcedDrain => send_command(world, drain(node, Drain::Stop))?,
         Disruption::NodeRemove => {
