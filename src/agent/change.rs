@@ -23,6 +23,9 @@ pub(crate) fn run(actions: &[CopyAction]) -> Result<(), Fault> {
             CopyAction::Rename { from, to } => {
                 rename(from, to, &actions[index..]).map_err(failed("rename", from))?;
             }
+            CopyAction::Transfer { from, to } => {
+                transfer(from, to).map_err(failed("rename", from))?;
+            }
             CopyAction::Create { directory, owner } => {
                 create(directory, *owner).map_err(failed("create", directory))?;
             }
@@ -61,6 +64,20 @@ fn rename(from: &Path, to: &Path, later: &[CopyAction]) -> io::Result<()> {
         fs::rename(from, to)?;
     }
     // An earlier agent may have ended between its rename and its sync.
+    sync_parent(from)?;
+    sync_parent(to)
+}
+
+fn transfer(from: &Path, to: &Path) -> io::Result<()> {
+    if is_present(from)? {
+        // `from` may be a link to another disk, which no rename puts in the place of a directory.
+        match unless_absent(fs::remove_dir(to)) {
+            Ok(_) => fs::rename(from, to)?,
+            // A transfer in the other direction was cut after it had created `from`.
+            Err(_) if fs::read_dir(from)?.next().is_none() => {}
+            Err(error) => return Err(io::Error::new(error.kind(), format!("{to:?}: {error}"))),
+        }
+    }
     sync_parent(from)?;
     sync_parent(to)
 }

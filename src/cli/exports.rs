@@ -101,6 +101,10 @@ pub mod verbs {
         }
     }
 
+    pub mod delete {
+        pub use crate::verbs::deploy::delete::purge_query;
+    }
+
     pub mod volume {
         pub mod login {
             pub use crate::verbs::data::volume::login::LoginFlags;

@@ -108,7 +108,11 @@ mod tests {
             token: Some(TokenId::from("0f")),
             receipt: Some(Receipt { digest: "ab".to_owned(), response: "[]".to_owned() }),
             trace: Some(TraceContext { trace_id: [1; 16], span_id: [2; 8], is_sampled: true }),
-            command: Command::Delete { deployment: DeploymentName::from("shop"), volumes: true },
+            command: Command::Delete {
+                deployment: DeploymentName::from("shop"),
+                volumes: true,
+                purge: false,
+            },
         };
         assert_eq!(decode(&encode(&envelope, 1).unwrap()).unwrap(), envelope);
     }

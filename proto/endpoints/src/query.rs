@@ -24,9 +24,13 @@ pub struct DeploymentQuery {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeleteQuery {
-    /// Remove its volumes and their data too.
+    /// Remove its volumes too. Their data can be recovered until `retired_until`.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub volumes: bool,
+    /// Erase its volumes at once, with all its retired data and local backups. It needs the scope
+    /// `admin`. An older daemon rejects this key.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub purge: bool,
 }
 
 /// Options of revoking a token.

@@ -136,6 +136,10 @@ pub enum Command {
         deployment: DeploymentName,
         /// Also remove the deployment's volumes.
         volumes: bool,
+        /// Like `volumes`, but erase them at once, with all that is retired under this name and all its
+        /// local backups.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        purge: bool,
     },
     /// Removes the kept logs of a deployment that is gone.
     EraseLogs { deployment: DeploymentName },
@@ -358,6 +362,9 @@ impl Command {
         match self {
             Command::Apply(apply) => user("apply").needing(apply.feature()),
             Command::Rollback(_) => user("rollback"),
+            Command::Delete { purge: true, .. } => {
+                user("delete").since(level::RETIRED_DEPLOYMENTS, "`--purge`")
+            }
             Command::Delete { .. } => user("delete"),
             Command::EraseLogs { .. } => user("erase_logs"),
             Command::Scale { .. } => user("scale"),
@@ -548,6 +555,9 @@ pub struct ApplyDeployment {
     /// Let new code start without a local backup before it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_backup: bool,
+    /// Bring the data of a deletion back first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovers: Option<crate::retired_deployment::RetiredChoice>,
 }
 
 impl ApplyDeployment {
@@ -558,6 +568,8 @@ impl ApplyDeployment {
             (level::LOCAL_BACKUPS, "`backup: false`")
         } else if self.no_backup {
             (level::LOCAL_BACKUPS, "`--no-backup`")
+        } else if self.recovers.is_some() {
+            (level::RETIRED_DEPLOYMENTS, "the recovery of a deleted deployment")
         } else {
             return None;
         };

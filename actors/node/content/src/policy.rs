@@ -67,6 +67,7 @@ pub(crate) fn same_assignments(a: &State, b: &State) -> bool {
     same_members(a, b)
         && a.revisions.ptr_eq(&b.revisions)
         && a.objects.ptr_eq(&b.objects)
+        && a.retired_deployments.ptr_eq(&b.retired_deployments)
         && a.images.ptr_eq(&b.images)
         && a.credentials.ptr_eq(&b.credentials)
         && a.backup_targets.ptr_eq(&b.backup_targets)

@@ -44,6 +44,7 @@ pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
 pub use data::host_paths::{PathContent, path_content, path_type};
 pub use data::mount_table::MountTable;
 pub use data::replaced_mounts::replaced_mounts;
+pub use data::retired_volumes::VolumeTransfer;
 pub use disk::{
     ContainerFiles, EngineFiles, FileSystem, ImageFiles, LayerFiles, PathSize, VolumeFiles,
     measure_paths, subdirectories,

@@ -3,7 +3,7 @@
 use crate::purpose::Purpose;
 use crate::volumes::Volumes;
 use crate::{
-    backup, copies, local, moves, promote, recover, restore, standbys, upgrade, volatility,
+    backup, copies, local, moves, promote, recover, restore, retired, standbys, upgrade, volatility,
 };
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
@@ -36,6 +36,7 @@ impl Volumes {
         tokio::select! {
             () = self.dispatch() => {}
             never = local::run(&self) => match never {},
+            never = retired::run(&self) => match never {},
             never = moves::remove_leftovers(&self) => match never {},
             never = standbys::work::remove_leftovers(&self) => match never {},
             never = standbys::history::remove_unneeded(&self) => match never {},

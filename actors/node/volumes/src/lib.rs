@@ -4,6 +4,7 @@
 //! dispatch                 the start of the work that `jaco-volumes-core` chooses
 //! backup, restore, copies  that work, and `report` for its results
 //! local                    the store of local backups, their times and their expiry
+//! retired                  the volumes of deployments that were deleted with them
 //! moves                    both sides of a move
 //! upgrade                  the data of PostgreSQL in a later major version
 //! standbys                 both sides of a standby
@@ -43,6 +44,7 @@ mod reading;
 mod recover;
 mod report;
 mod restore;
+mod retired;
 #[cfg(test)]
 mod samples;
 mod standbys;

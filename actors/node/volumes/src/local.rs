@@ -6,12 +6,12 @@
 mod files;
 mod stores;
 
-pub(crate) use files::LocalBackups;
+pub(crate) use files::{LocalBackups, disk_of};
 pub(crate) use stores::{ServeLocalBackups, Writing, repository};
 
 use crate::agent::{Agent, Mounts};
-use crate::backup;
 use crate::volumes::{Volumes, cluster_id};
+use crate::{backup, retired};
 use futures_util::StreamExt;
 use futures_util::future::{AbortHandle, abortable};
 use futures_util::stream::FuturesUnordered;
@@ -20,7 +20,9 @@ use jaco_model::local_backup::RepositoryKey;
 use jaco_model::new_code::{DeployBackup, NoBackup};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, level};
 use jaco_state::State;
-use jaco_volumes_core::{LocalPlan, LocalPlanner, LocalRoom, LocalWork, next_upkeep};
+use jaco_volumes_core::{
+    LocalPlan, LocalPlanner, LocalRoom, LocalWork, Upkeep, next_upkeep, removal_for_room,
+};
 use jaco_wire::agent::Task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -154,7 +156,12 @@ async fn perform(volumes: &Volumes, work: LocalWork) {
 
 async fn run_agents(volumes: Volumes, work: LocalWork) -> Result<(), Fault> {
     match work {
-        LocalWork::Deploy(key, request) => backup::local::run(&volumes, &key, Some(request)).await,
+        LocalWork::Deploy(key, request) => {
+            // The files of a recovered deployment may still be on their way back.
+            let RepositoryKey { deployment, node, .. } = &key;
+            volumes.until(|state| state.task_before_start(deployment, node).is_none()).await;
+            backup::local::run(&volumes, &key, Some(request)).await
+        }
         LocalWork::Nightly(key) => backup::local::run(&volumes, &key, None).await,
         LocalWork::Prune(key) => prune(&volumes, &key).await,
     }
@@ -202,6 +209,12 @@ async fn keep_up(volumes: &Volumes) -> ! {
             let now = volumes.cluster.now();
             let step = next_upkeep(&state, &local.store.borrow(), disk, is_in_use, now);
             let Some(step) = step else { break };
+            // Retired volumes go before the backups of a deployment that lives.
+            let evicts_live = matches!(step, Upkeep::Evict(_))
+                && removal_for_room(&state, &local.store.borrow()).is_none();
+            if evicts_live && retired::make_room(volumes).await {
+                continue;
+            }
             local.perform(step).await;
         }
         // This bounds the rate of a step that cannot be performed.

@@ -100,6 +100,7 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
         DataReport::Sync { .. }
         | DataReport::LocalRepository(_)
         | DataReport::LocalRepositoryGone { .. }
+        | DataReport::Retired { .. }
         | DataReport::DeployBackup { .. } => true,
         DataReport::Examined { instance, volatility, replaced_mounts } => {
             state.instances.get(instance).is_none_or(|known| {

@@ -15,14 +15,16 @@ use jaco_agents::{Agents, Worker, engine_fault};
 use jaco_content::Cluster;
 use jaco_kit_core::Mono;
 use jaco_model::entity::GroupKey;
+use jaco_model::retired_deployment::RetiredKey;
 use jaco_model::spec::IdShift;
 use jaco_model::{Fault, ServiceName, WallMs};
 use jaco_peers::rpc::Handlers;
 use jaco_runtime::{DriverHandle, Engine};
 use jaco_state::{State, host_of};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
@@ -75,6 +77,8 @@ pub struct Volumes {
     /// The servers whose commits may wait for a WAL receiver, by group.
     pub(crate) waiting_servers: Notes,
     pub(crate) local: Arc<LocalBackups>,
+    /// The retired deployments of which this node has erased volumes for space, until it reports that.
+    pub(crate) evicted_deployments: Arc<Mutex<BTreeSet<RetiredKey>>>,
     pub(crate) moves: Arc<Moves>,
     pub(crate) standbys: Arc<Standbys>,
     pub(crate) hold_locks: Arc<HoldLocks>,
@@ -111,6 +115,7 @@ impl Volumes {
             standby_fences: Notes(directory.join("standby-fences")),
             waiting_servers: Notes(directory.join("waiting-servers")),
             local: Arc::new(LocalBackups::new(data_dir)),
+            evicted_deployments: Arc::default(),
             moves: Arc::default(),
             standbys: Arc::default(),
             hold_locks: Arc::default(),

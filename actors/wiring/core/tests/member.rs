@@ -277,7 +277,7 @@ fn init() -> Envelope {
 
 /// A command that is written to the log but rejected by the state machine.
 fn unknown_delete() -> Command {
-    Command::Delete { deployment: "nobody".into(), volumes: false }
+    Command::Delete { deployment: "nobody".into(), volumes: false, purge: false }
 }
 
 #[test]
@@ -315,7 +315,11 @@ fn a_retry_with_the_same_id_gets_the_same_answer() {
     world.run(50);
     world.submit(1, 11, unknown_delete());
     world.submit(2, 11, unknown_delete());
-    world.submit(3, 11, Command::Delete { deployment: "other".into(), volumes: true });
+    world.submit(
+        3,
+        11,
+        Command::Delete { deployment: "other".into(), volumes: true, purge: false },
+    );
     let codes: Vec<_> =
         world.replies.iter().map(|(_, a, _)| a.as_ref().unwrap_err().code).collect();
     assert_eq!(

@@ -73,7 +73,8 @@ pub struct ApplyRequest {
     /// Give up the written files that the revision replaces, instead of rejecting it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub discard_writes: bool,
-    /// The target whose newest backups fill the data groups that have no data in this cluster.
+    /// The target whose newest backups fill the data groups that have no data in this cluster. `@local`
+    /// recovers the data of the last deletion, and `@local:<id>` that of another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<String>,
     /// Let requests reach a service without a guard that they had, instead of rejecting the change.
@@ -118,6 +119,9 @@ pub struct PlanRequest {
     /// Plan an apply that has this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub upgrade_data: bool,
+    /// Plan an apply that has this field. It must start with `@local`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_from: Option<String>,
 }
 
 /// Response to `plan`.
@@ -478,6 +482,15 @@ pub struct DeletedView {
     /// Host directories with its data, which stay although the removal of volumes was requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directories_kept: Vec<DirectoryView>,
+    /// The time until which the removed data can be recovered. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retired_until: Option<String>,
+    /// The command that recovers it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_command: Option<String>,
+    /// Sentences about the data that has another fate.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// A directory of a host.

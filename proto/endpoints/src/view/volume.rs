@@ -66,9 +66,13 @@ pub struct VolumeView {
     /// `name` is then a pattern.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_by: Option<String>,
-    /// For the anonymous volumes of a removed service: the time of their deletion. RFC 3339.
+    /// For the anonymous volumes of a removed service, and the volumes of a deleted deployment: the time
+    /// of their deletion. RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<String>,
+    /// For a volume of a deleted deployment: the `restore_from` of the apply that recovers it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_from: Option<String>,
 }
 
 open_enum! {
@@ -141,4 +145,7 @@ pub struct RemovedVolumeView {
     /// The number of the copy, if only that one is removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<u32>,
+    /// Local backups still have its data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_local_backups: bool,
 }

@@ -8,10 +8,13 @@ use crate::entity::{
 use crate::level::{self, Feature};
 use crate::local_backup::{LOCAL_TARGET, LocalRepository, RepositoryKey};
 use crate::new_code::DeployBackup;
+use crate::retired_deployment::{RetiredKey, RetiredReport};
 use crate::{DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 
 const LOCAL_BACKUP: Feature = Feature { level: level::LOCAL_BACKUPS, name: "a local backup" };
+const RETIRED: Feature =
+    Feature { level: level::RETIRED_DEPLOYMENTS, name: "a retired deployment" };
 
 /// A user's change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +47,14 @@ pub enum DataChange {
     },
     /// Removes a retired or diverged copy.
     RemoveCopy(CopyKey),
+    /// Erases one volume of a retired deployment, by its plain name.
+    RemoveRetiredVolume {
+        key: RetiredKey,
+        name: String,
+        node: NodeId,
+    },
+    /// Drops the secrets and configs of all retired deployments, whose key is lost.
+    RemoveRetiredObjects,
     Promote(NewPromotion),
     Move(NewMove),
     /// Promotes the standby of a group whose primary is lost.
@@ -64,6 +75,9 @@ impl DataChange {
             }
             DataChange::BackUpLocally { .. } => Some(LOCAL_BACKUP),
             DataChange::Restore(restore) if restore.target == LOCAL_TARGET => Some(LOCAL_BACKUP),
+            DataChange::RemoveRetiredVolume { .. } | DataChange::RemoveRetiredObjects => {
+                Some(RETIRED)
+            }
             _ => None,
         }
     }
@@ -124,6 +138,8 @@ pub enum DataStep {
     Expire(CopyKey),
     /// Has the anonymous volumes of a retired service removed.
     ExpireService { deployment: DeploymentName, service: ServiceName },
+    /// Has a retired deployment erased, or drops the record of an erased one.
+    ExpireDeployment(RetiredKey),
     /// Lets the services of a move stop: its copies are close, and no other work is in the way.
     Stop { operation: u64 },
     /// Lets a move or an upgrade read the data, once the group's services have stopped.
@@ -266,6 +282,10 @@ pub enum DataReport {
         request: u64,
         outcome: DeployBackup,
     },
+    Retired {
+        key: RetiredKey,
+        report: RetiredReport,
+    },
 }
 
 /// The steps of a move, in their order.
@@ -293,6 +313,7 @@ impl DataReport {
             DataReport::LocalRepository(_)
             | DataReport::LocalRepositoryGone { .. }
             | DataReport::DeployBackup { .. } => Some(LOCAL_BACKUP),
+            DataReport::Retired { .. } => Some(RETIRED),
             _ => None,
         }
     }

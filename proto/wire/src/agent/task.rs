@@ -270,6 +270,12 @@ pub enum CopyAction {
         from: PathBuf,
         to: PathBuf,
     },
+    /// Puts `from` in the place of the empty directory `to`. Does nothing if only `to` has files, and
+    /// fails if both have.
+    Transfer {
+        from: PathBuf,
+        to: PathBuf,
+    },
     /// Creates an empty directory for the root of the containers.
     Create {
         directory: PathBuf,

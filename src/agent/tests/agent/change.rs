@@ -31,6 +31,33 @@ fn a_repeated_switch_changes_nothing_more() {
 }
 
 #[test]
+fn a_transfer_can_be_repeated_and_replaces_no_files() {
+    let daemon = TestDaemon::new();
+    let create = |name: &str| fs::create_dir_all(daemon.path(name)).unwrap();
+    let transfer = |from, to| {
+        let action = CopyAction::Transfer { from: daemon.path(from), to: daemon.path(to) };
+        daemon.run(Task::Change(vec![action])).map(drop)
+    };
+    create("db/rows");
+    create("aside");
+    for _ in 0..2 {
+        transfer("db", "aside").unwrap();
+        assert!(daemon.path("aside/rows").is_dir() && !daemon.path("db").is_dir());
+    }
+    // A return was cut after it had created its volume.
+    create("db");
+    transfer("db", "aside").unwrap();
+    create("db/later");
+    transfer("db", "aside").unwrap_err();
+    assert!(daemon.path("aside/rows").is_dir() && daemon.path("db/later").is_dir());
+
+    create("empty");
+    symlink(daemon.path("db"), daemon.path("link")).unwrap();
+    transfer("link", "empty").unwrap();
+    assert!(daemon.path("empty").is_symlink() && daemon.path("empty/later").is_dir());
+}
+
+#[test]
 fn a_repeated_mark_removes_what_a_killed_agent_has_left() {
     let daemon = TestDaemon::new();
     let left = daemon.path("jaco-copy.json.a1ff0730d230538b.tmp");

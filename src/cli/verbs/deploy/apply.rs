@@ -23,6 +23,7 @@ use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
     AppliedView, ApplyRequest, DocumentsRequest, PlanRequest, ResolveImage, VolumeChoice,
 };
+use jaco_model::retired_deployment::is_local_source;
 use jaco_model::{ErrorCode, Fault, level};
 use recreate::Instances;
 
@@ -90,7 +91,7 @@ with_input_flags! {
         #[argh(switch)]
         discard_writes: bool,
         /// fill the volumes that have no data in this cluster from their backups in this backup
-        /// target
+        /// target; @local brings back the data that `down --volumes` has deleted
         #[argh(option, arg_name = "TARGET")]
         restore_from: Option<String>,
         /// convert the data of a PostgreSQL whose image has a later major version; it stops
@@ -165,7 +166,7 @@ fn preview(
     volumes: Option<VolumeChoice>,
     resolve_image: ResolveImage,
 ) -> Outcome {
-    if verb.restore_from.is_some() {
+    if verb.restore_from.as_deref().is_some_and(|source| !is_local_source(source)) {
         let message =
             "--dry-run does not preview --restore-from; `jaco volume backups` lists backups";
         return Err(Failure::usage(message));
@@ -183,6 +184,7 @@ fn preview(
         no_backup: verb.no_backup && has_local_backups(&client)?,
         force_recreate: verb.force_recreate,
         upgrade_data: verb.upgrade_data,
+        restore_from: verb.restore_from.clone(),
     };
     let builds = plan::Builds {
         images: steps.into_iter().map(|step| step.image).collect(),

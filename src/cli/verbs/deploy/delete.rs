@@ -12,16 +12,31 @@ use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{DeletedView, DirectoryView, VolumeView, WaitFor};
 use jaco_endpoints::{DeleteDeployment, DeleteQuery, ListNodes, PlanDelete};
-use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_model::{ErrorCode, Fault, Millis, level};
 
 /// The arguments of any of the three verbs.
 #[derive(Debug)]
 pub(crate) struct Removal {
     verb: &'static str,
     deployments: Vec<String>,
+    /// It is also set by `purge`.
     volumes: bool,
+    purge: bool,
     detach: bool,
     timeout: String,
+}
+
+impl Removal {
+    /// Returns the flag that deletes data, with a space before it, or an empty text.
+    fn data_flag(&self) -> &'static str {
+        if self.purge {
+            " --purge"
+        } else if self.volumes {
+            " --volumes"
+        } else {
+            ""
+        }
+    }
 }
 
 /// Declares one of the verbs, because argh has no aliases.
@@ -34,10 +49,15 @@ macro_rules! removal_verb {
             /// the deployments to remove
             #[argh(positional, arg_name = "DEPLOYMENT")]
             deployments: Vec<String>,
-            /// also delete their volumes with the data, their secrets and their kept logs; host
-            /// directories, and volumes that JACO has taken over, stay
+            /// also delete their volumes, secrets and kept logs; the data and the secrets can be
+            /// brought back for up to 7 days; host directories, and volumes that JACO has taken
+            /// over, stay
             #[argh(switch)]
             volumes: bool,
+            /// like --volumes, but erase the data at once, with that of earlier deletions and the
+            /// local backups; needs the scope admin
+            #[argh(switch)]
+            purge: bool,
             /// return as soon as the cluster has accepted the change
             #[argh(switch, short = 'd')]
             detach: bool,
@@ -47,8 +67,9 @@ macro_rules! removal_verb {
         }
 
         impl From<$verb> for Removal {
-            fn from($verb { deployments, volumes, detach, timeout }: $verb) -> Removal {
-                Removal { verb: $name, deployments, volumes, detach, timeout }
+            fn from($verb { deployments, volumes, purge, detach, timeout }: $verb) -> Removal {
+                let volumes = volumes || purge;
+                Removal { verb: $name, deployments, volumes, purge, detach, timeout }
             }
         }
     };
@@ -76,12 +97,25 @@ pub(crate) fn run(globals: &Globals, client: &Client, mut verb: Removal) -> Outc
     } else if verb.verb != "delete" {
         refuse_services(globals, client, &verb.deployments)?;
     }
-    confirm(globals, client, &verb)?;
+    let query = if verb.purge {
+        purge_query(client)?
+    } else {
+        DeleteQuery { volumes: verb.volumes, purge: false }
+    };
+    confirm(globals, client, &verb, &query)?;
     verb.deployments.iter().try_for_each(|name| {
         project::with_deployment(globals, client, Some(name), |name| {
-            remove(globals, client, &verb, name, limit)
+            remove(globals, client, &verb, name, query.clone(), limit)
         })
     })
+}
+
+/// Returns the options that erase a deployment's data at once. In a cluster that retires nothing yet,
+/// each deletion with volumes does that.
+pub fn purge_query(client: &Client) -> Result<DeleteQuery, Failure> {
+    let features = client.recent_cluster()?.features;
+    let purge = features.is_some_and(|features| features.level >= level::RETIRED_DEPLOYMENTS);
+    Ok(DeleteQuery { volumes: true, purge })
 }
 
 /// Returns the deployment that a verb without arguments removes.
@@ -98,14 +132,14 @@ fn of_project(globals: &Globals, client: &Client, removal: &Removal) -> Result<S
     }
     let found = project::identify(globals)?;
     let name = found.name.name.to_string();
+    let flag = removal.data_flag();
     let refusal = |message: String| {
-        let volumes = if removal.volumes { " --volumes" } else { "" };
-        let hint = format!("`jaco delete {name}{volumes}` removes it");
+        let hint = format!("`jaco delete {name}{flag}` removes it");
         Err(Fault::new(ErrorCode::Usage, message).with("hint", hint).into())
     };
     // A script whose variable for the name is empty must not lose data, in a terminal either.
     if removal.verb == "delete" && globals.yes && removal.volumes {
-        return refusal("delete --volumes --yes needs the name of the deployment".to_owned());
+        return refusal(format!("delete{flag} --yes needs the name of the deployment"));
     }
     if removal.verb == "delete" && !globals.yes && !has_terminal() {
         return refusal("delete needs the name of the deployment without a terminal".to_owned());
@@ -149,9 +183,9 @@ fn remove(
     client: &Client,
     verb: &Removal,
     name: &str,
+    query: DeleteQuery,
     limit: Millis,
 ) -> Outcome {
-    let query = DeleteQuery { volumes: verb.volumes };
     let mut response = client.call(DeleteDeployment { name: name.to_owned(), query })?;
     response.warnings.iter().for_each(|warning| super::apply::print_warning(globals, warning));
     work::announce(globals, &response.work);
@@ -183,6 +217,24 @@ fn text(response: &DeletedView) -> String {
              its part when it is back\n"
         )
     };
+    text += &fate_of_data(response);
+    text
+}
+
+/// Says until when the data stays, and what becomes of the rest. The question has the same lines.
+fn fate_of_data(response: &DeletedView) -> String {
+    let mut text = String::new();
+    if let Some((until, command)) =
+        response.retired_until.as_ref().zip(response.restore_command.as_ref())
+    {
+        text += &format!(
+            "Its data stays until {until}, unless its node runs short of space. To bring it back:\n  \
+             {command}\n"
+        );
+    }
+    for note in &response.notes {
+        text += &format!("{note}\n");
+    }
     for VolumeView { name, host, .. } in &response.volumes_kept {
         text +=
             &format!("Kept adopted volume {name} on {host}; `docker volume rm` there deletes it\n");
@@ -193,7 +245,7 @@ fn text(response: &DeletedView) -> String {
     text
 }
 
-fn confirm(globals: &Globals, client: &Client, verb: &Removal) -> Result<(), Failure> {
+fn confirm(globals: &Globals, client: &Client, verb: &Removal, query: &DeleteQuery) -> Outcome {
     if globals.yes {
         return Ok(());
     }
@@ -201,19 +253,27 @@ fn confirm(globals: &Globals, client: &Client, verb: &Removal) -> Result<(), Fai
     if !has_terminal() {
         // Without a terminal, only deleting data requires explicit consent.
         if verb.volumes {
-            let message = format!("{} --volumes needs --yes without a terminal", verb.verb);
+            let message =
+                format!("{}{} needs --yes without a terminal", verb.verb, verb.data_flag());
             return Err(Failure::usage(message));
         }
         return Ok(());
     }
     for name in &verb.deployments {
-        let query = DeleteQuery { volumes: verb.volumes };
         // The removal itself reports a wrong name.
-        if let Ok(plan) = client.call_once(PlanDelete { name: name.clone(), query }) {
+        if let Ok(plan) = client.call_once(PlanDelete { name: name.clone(), query: query.clone() })
+        {
             work::warn_before_question(&plan.work);
+            fate_of_data(&plan).lines().for_each(eprint_line);
         }
     }
-    let what = if verb.volumes { " and the data in its volumes" } else { "" };
+    let what = if verb.purge {
+        ", and erase its data, that of its earlier deletions and its local backups for good"
+    } else if verb.volumes {
+        " and the data in its volumes"
+    } else {
+        ""
+    };
     require_yes(&format!("Delete deployment {names}{what}?"))
         .inspect_err(|_| eprint_line("Nothing was deleted."))
 }
@@ -238,5 +298,10 @@ mod tests {
         assert!(text(&response).starts_with("Deleted deployment: shop, except on b;"));
         response.pending_hosts.clear();
         assert!(text(&response).starts_with("Deleted deployment: shop\n"));
+        response.retired_until = Some("Monday".into());
+        response.restore_command = Some("jaco apply".into());
+        let expected = "stays until Monday, unless its node runs short of space. To bring it \
+                        back:\n  jaco apply\nKept host";
+        assert!(text(&response).contains(expected), "{}", text(&response));
     }
 }

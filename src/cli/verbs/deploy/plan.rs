@@ -48,6 +48,9 @@ with_input_flags! {
         /// plan for `jaco apply --new-volumes`
         #[argh(switch)]
         new_volumes: bool,
+        /// plan for `jaco apply --restore-from @local`
+        #[argh(option, arg_name = "SOURCE")]
+        restore_from: Option<String>,
         /// plan for `jaco apply --upgrade-data`
         #[argh(switch)]
         upgrade_data: bool,
@@ -70,6 +73,7 @@ pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
         without_nodes: verb.without_node,
         resolve_image: for_cluster(&client, resolve_image)?,
         upgrade_data: verb.upgrade_data,
+        restore_from: verb.restore_from,
         ..PlanRequest::default()
     };
     let builds = Builds { images: Vec::new(), when_missing: WhenMissing::Build };

@@ -165,6 +165,11 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
         })
         .optional("LAST_BACKUP", |volume| Some(data_age(globals, volume.last_backup.as_ref()?)))
         .optional("NOTE", |volume| {
+            if let Some((source, time)) =
+                volume.restore_from.as_ref().zip(volume.expires_at.as_ref())
+            {
+                return Some(format!("{source}, expires {}", short_time(globals, time)));
+            }
             if let Some(time) = &volume.expires_at {
                 return Some(format!("anonymous, expires {}", short_time(globals, time)));
             }

@@ -6,6 +6,7 @@ use crate::install;
 use jaco_cli::exports::client::Client;
 use jaco_cli::exports::output::notice;
 use jaco_cli::exports::progress::{reach, wait_for};
+use jaco_cli::exports::verbs::delete::purge_query;
 use jaco_cli::exports::wait::Waiter;
 use jaco_cli::exports::work;
 use jaco_cli::{Failure, Globals};
@@ -160,7 +161,7 @@ fn has_left(client: &Client, data_dir: &Path) -> bool {
 /// Deletes a deployment through the daemon, so that its replicas stop in the right order.
 fn delete(globals: &Globals, client: &Client, name: &str, volumes: bool) -> Result<(), Failure> {
     notice(globals, &format!("Deleting deployment {name}"));
-    let query = DeleteQuery { volumes };
+    let query = if volumes { purge_query(client)? } else { DeleteQuery::default() };
     let deleted = client.call(DeleteDeployment { name: name.to_owned(), query })?;
     work::announce(globals, &deleted.work);
     for warning in &deleted.warnings {

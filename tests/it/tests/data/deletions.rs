@@ -50,7 +50,7 @@ fn a_database_without_volumes_outlasts_its_deletion() -> Result<()> {
         runs("TABLE orders")?;
 
         node.ok(&["down", "shop"])?;
-        node.ok(&["down", "shop", "--volumes", "--yes"])?;
+        node.ok(&["down", "shop", "--purge", "--yes"])?;
         ensure!(node.ok(&["secret", "ls"])? == json!([]));
         until_true("the anonymous volume to go", TIMEOUT, || {
             Ok(!node.engine().get("/volumes")?.to_string().contains("jaco_shop-db"))
@@ -148,7 +148,7 @@ fn adopted_volumes(node: &Node) -> Result<()> {
     for _ in 0..2 {
         node.ok(&["apply", &stack.path(), "--name", "prod", "--adopt-volumes"])?;
     }
-    let run = node.jaco(&["delete", "prod", "--volumes", "--yes"])?.exits(0)?;
+    let run = node.jaco(&["delete", "prod", "--purge", "--yes"])?.exits(0)?;
     ensure!(run.stdout.contains("Kept adopted volume prod_db on node-1"), "{run:?}");
     until_true("only the adopted volume", TIMEOUT, || {
         Ok(names(&node.api().get("/v1/volumes")?, |_| true) == ["prod_db"])

@@ -70,7 +70,7 @@ fn the_example_outlives_a_host(c: &mut Cluster) -> Result<()> {
     c.node(db).ok(&["restart", "--in-place", "visits/db"])?;
     ensure!(c.node(db).container("visits", "db")?.id == old);
     all_work(c, db)?;
-    c.node(db).ok(&["delete", "visits", "--volumes", "--yes"]).map(drop)
+    c.node(db).ok(&["delete", "visits", "--purge", "--yes"]).map(drop)
 }
 
 /// Waits until three workers have written new rows, then requests the site.
@@ -138,7 +138,7 @@ fn versions_roll_and_come_back(c: &Cluster) -> Result<()> {
     c.node(0).ok(&["delete", "files", "--yes"])?;
     c.node(0).ok(&["secret", "rm", "api-token", "--yes"])?;
     ensure!(c.node(0).ok(&["config", "ls"])?[0]["name"] == "motd");
-    c.node(0).ok(&["delete", "files", "--volumes", "--yes"])?;
+    c.node(0).ok(&["delete", "files", "--purge", "--yes"])?;
     ensure!(c.node(0).ok(&["config", "ls"])? == json!([]));
     until_true("the anonymous volume to go", TIMEOUT, || {
         Ok(!c.node(other.0).engine().get("/volumes")?.to_string().contains("jaco_files-"))

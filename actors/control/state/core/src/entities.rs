@@ -26,6 +26,7 @@ use jaco_model::entity::{
 };
 use jaco_model::error::Facts;
 use jaco_model::local_backup::{LocalRepository, RepositoryKey};
+use jaco_model::retired_deployment::{RetiredDeployment, RetiredKey};
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId, TokenId,
 };
@@ -137,6 +138,8 @@ entities! {
         deleted_deployments[DeploymentName] = |deleted| deleted.name.clone();
     LocalRepository: 62, "local_repositories", 8,
         local_repositories[RepositoryKey] = |repository| repository.key.clone();
+    RetiredDeployment: 63, "retired_deployments", 8,
+        retired_deployments[RetiredKey] = |retired| retired.key.clone();
 }
 
 impl Entity for ScopeRecord {}

@@ -18,6 +18,7 @@ use jaco_model::entity::{
     Slot, SlotAddress, Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::local_backup::{LocalRepository, RepositoryKey};
+use jaco_model::retired_deployment::{RetiredDeployment, RetiredKey};
 use jaco_model::spec::{DeploymentSpec, EntrySettings, ServiceMode, ServiceSpec};
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId,
@@ -134,6 +135,8 @@ pub struct State {
     pub deleted_deployments: OrdMap<DeploymentName, Arc<DeletedDeployment>>,
     /// The nodes' records of their local backups, also of earlier incarnations of a deployment.
     pub local_repositories: OrdMap<RepositoryKey, Arc<LocalRepository>>,
+    /// The deployments that were deleted with their volumes, until their nodes have erased those.
+    pub retired_deployments: OrdMap<RetiredKey, Arc<RetiredDeployment>>,
     /// Index: runs by service, oldest first.
     pub(crate) runs_by_service: OrdMap<ServiceKey, OrdSet<(u64, RunId)>>,
     /// Index: the runs that have not ended, oldest first.

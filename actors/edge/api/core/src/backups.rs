@@ -34,6 +34,7 @@ use jaco_endpoints::view::Warning;
 use jaco_model::command::{ApplyDeployment, NewRestore};
 use jaco_model::data::{self, declared_parts, linked_services};
 use jaco_model::entity::{PartKind, Role, Slot};
+use jaco_model::retired_deployment::is_local_source;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, name};
 use jaco_state::{DataGroup, State, host_of};
@@ -56,6 +57,10 @@ pub(crate) fn decide_new_groups(
     command: &ApplyDeployment,
     findings: &mut Findings,
 ) -> Result<Vec<NewRestore>, Undecided> {
+    // The groups of a recovered deployment have data, although no node has it under their names yet.
+    if request.options.restore_from.as_deref().is_some_and(is_local_source) {
+        return Ok(Vec::new());
+    }
     if !request.project.has_new_volumes() {
         unused_backups::check(request, facts, command, findings)?;
         findings.stop_if_opposed(&request.options)?;

@@ -159,6 +159,7 @@ fn command(request: &Request, spec: DeploymentSpec, pins: &Pins) -> ApplyDeploym
         restores: Vec::new(),
         followed: None,
         upgrade: None,
+        recovers: None,
         no_backup: options.no_backup,
     }
 }

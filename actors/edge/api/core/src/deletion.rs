@@ -1,6 +1,13 @@
-//! Tells what a deletion without volumes keeps besides named volumes, and for how long.
+//! Tells what a deletion without volumes keeps besides named volumes, and for how long. Its modules
+//! describe a deletion with volumes, and take one back.
 //!
 //! Tested by `tests/previews/deletions.rs`.
+
+mod fate;
+mod recovery;
+
+pub use fate::Deletion;
+pub use recovery::Recovery;
 
 use jaco_endpoints::view::Warning;
 use jaco_model::entity::{Deployment, RetiredService};

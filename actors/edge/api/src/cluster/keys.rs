@@ -34,6 +34,10 @@ impl Handle for ResetKeys {
             for change in objects.chain(credentials) {
                 api.propose_extra(&request, change.into()).await?;
             }
+            if state.retired_objects().next().is_some() {
+                let change = Box::new(jaco_model::command::DataChange::RemoveRetiredObjects);
+                api.propose_extra(&request, Command::ChangeData { change }).await?;
+            }
             if !state.secret_settings.is_empty() {
                 let remove = state.secret_settings.keys().cloned().collect();
                 let command = Command::ChangeSettings { set: [].into(), remove };

@@ -1,5 +1,6 @@
 //! The anonymous volumes that no replica uses, as `volume ls` and `volume rm` show them.
 
+use crate::data::retired_volumes::is_in_local_backups;
 use crate::data::volumes::select;
 use jaco_endpoints::view::{CopyRole, RemovedVolumeView, VolumeView};
 use jaco_model::command::Command;
@@ -117,6 +118,8 @@ pub(crate) fn removal(
         other.replica == meant.replica
             || (other.deployment, other.service) != (meant.deployment, meant.service)
     });
+    let in_local_backups = is_in_local_backups(state, &name, &node);
     let command = Command::RemoveVolume { name: name.clone(), node: Some(node) };
-    Ok(Some((command, RemovedVolumeView { name, host, data_kept: lost || !is_last, copy: None })))
+    let data_kept = lost || !is_last;
+    Ok(Some((command, RemovedVolumeView { name, host, data_kept, copy: None, in_local_backups })))
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod anonymous_volumes;
 pub(crate) mod moves;
+pub(crate) mod retired_volumes;
 pub(crate) mod set_aside;
 pub(crate) mod standbys;
 pub(crate) mod volume_backups;

@@ -200,7 +200,11 @@ pub(crate) fn removal(
     let VolumeView { name, host, lost, location, .. } = view;
     let data_kept = lost || (DataSource::parse(&name).is_directory() && location.is_none());
     let change = DataChange::RemoveCopy(CopyKey { name: name.clone(), node, number });
-    Ok((command(change), RemovedVolumeView { name, host, data_kept, copy: Some(number) }))
+    let copy = Some(number);
+    Ok((
+        command(change),
+        RemovedVolumeView { name, host, data_kept, copy, in_local_backups: false },
+    ))
 }
 
 /// Rejects the removal of a primary that was selected by its number.

@@ -3,7 +3,7 @@
 //! A host path of a removed node counts as a volume while a replica waits for it.
 
 use crate::cluster::nodes::find_node;
-use crate::data::{anonymous_volumes, standbys, volume_copies};
+use crate::data::{anonymous_volumes, retired_volumes, standbys, volume_copies};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field, not_found};
@@ -22,6 +22,7 @@ impl Handle for ListVolumes {
         let mut rows = volume_copies::listed(&state, all(&state));
         anonymous_volumes::add_to(&state, &mut rows);
         standbys::complete_volumes(&api, &state, &mut rows).await;
+        rows.extend(retired_volumes::listed(&state));
         Ok(rows)
     }
 }
@@ -37,6 +38,9 @@ impl Handle for RemoveVolume {
                 volume_copies::check_not_primary(&state, &view)?;
                 return Ok((command, view));
             }
+            if let Some(removal) = retired_volumes::removal(&state, &self.name, host)? {
+                return Ok(removal);
+            }
             if let Some(removal) = anonymous_volumes::removal(&state, &self.name, host)? {
                 return Ok(removal);
             }
@@ -51,8 +55,10 @@ impl Handle for RemoveVolume {
                 selected => selected?,
             };
             let VolumeView { name, host, adopted, lost, .. } = view;
+            let in_local_backups = retired_volumes::is_in_local_backups(&state, &name, &node);
             let command = Command::RemoveVolume { name: name.clone(), node: Some(node) };
-            Ok((command, RemovedVolumeView { name, host, data_kept: adopted || lost, copy: None }))
+            let data_kept = adopted || lost;
+            Ok((command, RemovedVolumeView { name, host, data_kept, copy: None, in_local_backups }))
         };
         let (_, view) = api.write(&request, prepare).await?;
         Ok(view)

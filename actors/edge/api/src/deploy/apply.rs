@@ -24,7 +24,7 @@ use crate::server::cluster_handle::Cluster;
 use crate::server::compute::{compute, dry_run};
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
-use crate::server::response::{ApiError, ApiResult};
+use crate::server::response::{ApiError, ApiResult, invalid_field};
 use act::Staged;
 use gather::{Gatherer, Goal};
 use jaco_api_core::backups::local_views;
@@ -36,6 +36,7 @@ use jaco_endpoints::view::{
 use jaco_endpoints::{Apply, Plan};
 use jaco_model::command::{Command, RestartTarget};
 use jaco_model::entity::{DataOperation, ImagePin};
+use jaco_model::retired_deployment::is_local_source;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, Fault, NodeName, Revision};
 use jaco_reports::deletion_obstacle;
@@ -137,6 +138,10 @@ fn with_deletion_obstacle(
 
 /// Returns the effect that an apply would have. It changes nothing.
 async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiResult<PreviewView> {
+    if wanted.restore_from.as_deref().is_some_and(|source| !is_local_source(source)) {
+        let message = "a plan shows no restore from a target; `jaco volume backups` lists backups";
+        return Err(invalid_field("restore_from", "format", message).into());
+    }
     let options = Options {
         resolve_image: wanted.resolve_image,
         expected_revision: wanted.expect_revision.map(Revision),
@@ -144,6 +149,7 @@ async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiRes
         no_backup: wanted.no_backup,
         discard_writes: wanted.discard_writes,
         upgrade_data: wanted.upgrade_data,
+        restore_from: wanted.restore_from,
         ..Options::default()
     };
     let without_nodes = BTreeSet::from_iter(wanted.without_nodes.into_iter().map(NodeName::new));

@@ -6,38 +6,40 @@ use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use crate::server::target::find_deployment;
-use jaco_api_core::deletion::kept_notices;
+use jaco_api_core::deletion::{Deletion, kept_notices};
 use jaco_api_core::standbys::{deletion_warnings, diverged_warnings};
 use jaco_endpoints::view::{DeletedView, DirectoryView};
-use jaco_endpoints::{DeleteDeployment, PlanDelete};
+use jaco_endpoints::{DeleteDeployment, DeleteQuery, PlanDelete};
+use jaco_model::access::TokenScope;
 use jaco_model::command::Command;
 use jaco_model::data::declared_parts;
 use jaco_model::entity::{PartKind, Role};
 use jaco_model::name::is_deployment_name;
+use jaco_model::retired_deployment::RetiredDeployment;
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_queries::closed_routes;
 use jaco_reports::nodes_to_clear;
-use jaco_state::{State, UnusedAnonymous, host_of};
+use jaco_state::{State, UnusedAnonymous, host_of, require_scope};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Handle for DeleteDeployment {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<DeletedView> {
         let DeleteDeployment { name, query } = self;
+        let query = admit(&request, &query)?;
         let prepare = async {
             let state = api.state()?;
             // A retry without a receipt is recognised by its command, even if the deployment is gone.
             let named = DeploymentName::new(name.as_str());
-            let has_remains = query.volumes && state.has_remains(&named);
-            let deployment = if state.requests.contains_key(&request.id) || has_remains {
+            let is_retry = state.requests.contains_key(&request.id);
+            let deployment = if is_retry || has_remains(&state, &named, &query) {
                 named
             } else if query.volumes && !state.deployments.contains_key(name.as_str()) {
                 return Ok(prepare_erasure(&api, &state, &request, &name).await?);
             } else {
                 find_deployment(&state, &name)?
             };
-            let view = view(&api, &state, &deployment, query.volumes);
-            Ok((Command::Delete { deployment, volumes: query.volumes }, view))
+            Ok(describe(&api, &state, &request, deployment, &query))
         };
         let (_, view, work) = api.disrupt(&request, prepare).await?;
         let is_gone = |warning: &&Fault| warning.code == ErrorCode::DeploymentNotFound;
@@ -49,17 +51,55 @@ impl Handle for DeleteDeployment {
 }
 
 impl Handle for PlanDelete {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<DeletedView> {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<DeletedView> {
         let state = api.state()?;
-        let volumes = self.query.volumes;
+        let query = admit(&request, &self.query)?;
         let mut deployment = DeploymentName::new(self.name.as_str());
-        if !volumes || !state.has_remains(&deployment) {
+        if !has_remains(&state, &deployment, &query) {
             deployment = find_deployment(&state, &self.name)?;
         }
-        let view = view(&api, &state, &deployment, volumes);
-        let work = api.work_met_by(&[Command::Delete { deployment, volumes }]).await;
+        let (command, view) = describe(&api, &state, &request, deployment, &query);
+        let work = api.work_met_by(&[command]).await;
         Ok(DeletedView { work, ..view })
     }
+}
+
+/// Returns the query with the `volumes` that a purge implies. The scope is checked before anything is
+/// looked up, so that no error tells what is retired.
+fn admit(request: &RequestContext, query: &DeleteQuery) -> Result<DeleteQuery, Fault> {
+    if query.purge {
+        let requester = request.caller.requester();
+        require_scope(&requester.rights, &requester.identity, &TokenScope::Admin)?;
+    }
+    Ok(DeleteQuery { volumes: query.volumes || query.purge, purge: query.purge })
+}
+
+/// Returns true if the request has something to remove even without a deployment.
+fn has_remains(state: &State, name: &DeploymentName, query: &DeleteQuery) -> bool {
+    (query.volumes && state.has_remains(name)) || (query.purge && state.has_retired_data(name))
+}
+
+/// Returns the command of a removal, and its response.
+fn describe(
+    api: &Api,
+    state: &State,
+    request: &RequestContext,
+    deployment: DeploymentName,
+    query: &DeleteQuery,
+) -> (Command, DeletedView) {
+    let DeleteQuery { volumes, purge } = *query;
+    let mut view = view(api, state, &deployment, volumes);
+    let command = Command::Delete { deployment: deployment.clone(), volumes, purge };
+    if volumes && let Ok(after) = api.checked_preview(&command) {
+        let before = api.states.unfiltered();
+        let deletion = Deletion { name: &deployment, before: &before, after: &after };
+        if purge {
+            deletion.describe_purge(&mut view);
+        } else {
+            deletion.describe_retirement(&request.caller.rights, &mut view);
+        }
+    }
+    (command, view)
 }
 
 /// Prepares the removal of the kept logs of a deployment that is gone. The request fails even so.
@@ -74,6 +114,11 @@ async fn prepare_erasure(
     let message = format!("there is no deployment named \"{name}\"");
     let mut fault = Fault::new(ErrorCode::DeploymentNotFound, message).with_deployment(name);
     let deployment = DeploymentName::new(name);
+    let is_retired = state.retired_deployments_of(&deployment).any(RetiredDeployment::is_kept);
+    if is_retired && request.caller.rights.deploys_all() {
+        let hint = format!("its data is retired already; `jaco delete {name} --purge` erases it");
+        fault = fault.with("hint", hint);
+    }
     let erases = is_deployment_name(name)
         && request.caller.rights.deploys(&deployment)
         && may_have_kept_logs(api, state, &deployment).await;
@@ -177,7 +222,7 @@ fn view(api: &Api, state: &State, deployment: &DeploymentName, with_volumes: boo
     }
     view.warnings.extend(numbered_volumes(state, deployment));
     view.warnings.extend(moved_paths(state, deployment));
-    let command = Command::Delete { deployment: deployment.clone(), volumes: false };
+    let command = Command::Delete { deployment: deployment.clone(), volumes: false, purge: false };
     if let Ok(after) = api.preview(&command) {
         if state.standbys_of(deployment).next().is_some() {
             view.warnings.extend(deletion_warnings(state, &after, deployment));

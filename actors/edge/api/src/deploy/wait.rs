@@ -185,6 +185,9 @@ impl Watcher {
             return Check::End(self.deleted());
         }
         let status = DeploymentState::Deleting;
+        if let Some(error) = self.goal().failure(state) {
+            return Check::End(self.ended_without_deployment(error, status));
+        }
         if self.time_left() != Some(Duration::ZERO) {
             return Check::Step(Progress::Step {
                 state: status.clone(),

@@ -162,7 +162,7 @@ async fn a_stop_names_what_it_ends_and_what_goes_on() {
 #[actix_web::test]
 async fn a_deletion_and_its_preview_name_all_work_and_the_directories_that_stay() {
     let server = busy_shop().await;
-    let query = || DeleteQuery { volumes: true };
+    let query = || DeleteQuery { volumes: true, purge: true };
     let planned = server.call(PlanDelete { name: "shop".into(), query: query() }).await.unwrap();
     let deleted = server.call(DeleteDeployment { name: "shop".into(), query: query() }).await;
     assert_eq!(deleted.unwrap(), planned);
@@ -338,7 +338,7 @@ async fn a_deployment_is_not_stopped_while_a_run_may_go_on_on_a_down_node() {
 #[actix_web::test]
 async fn a_deployment_is_deleted_once_the_nodes_that_are_up_have_removed_its_volumes() {
     let server = shop().await;
-    let query = DeleteQuery { volumes: true };
+    let query = DeleteQuery { volumes: true, purge: true };
     server.call(DeleteDeployment { name: "shop".into(), query }).await.unwrap();
     let apply = async || {
         let body = ApplyRequest { documents: documents(SHOP), ..ApplyRequest::default() };

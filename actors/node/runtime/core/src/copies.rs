@@ -8,6 +8,7 @@ use crate::prune::guarded_options;
 use crate::task::{Assignment, TrackedContainer};
 use crate::{EngineFault, Label, PlannedMount, VolumePlan};
 use jaco_model::entity::{CopyKey, DataOperation, Instance, PartKind, Role, VolumeCopy};
+use jaco_model::retired_deployment::{PendingTask, RetiredTask};
 use jaco_model::spec::{Mount, MountKind, ServiceSpec, VolumeSpec};
 use jaco_model::template;
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -135,10 +136,13 @@ pub(crate) fn not_primary_fault(reason: &str) -> Fault {
 
 /// Returns the reason why an instance's data must not be mounted on its node now.
 pub(crate) fn copy_fault(assignment: &Assignment, state: &State) -> Option<Fault> {
+    let Instance { deployment, node, .. } = assignment.instance();
+    if let Some(pending) = state.task_before_start(deployment, node) {
+        return Some(retirement_fault(pending));
+    }
     if state.volume_copies.is_empty() {
         return None;
     }
-    let node = &assignment.instance().node;
     let is_replaced = |name: &String| volume_location(state, name, node).is_none();
     if let Some(name) = volume_names(assignment).find(is_replaced) {
         return Some(replaced_fault(&name));
@@ -150,6 +154,19 @@ pub(crate) fn copy_fault(assignment: &Assignment, state: &State) -> Option<Fault
     let kind = if is_moving { "move" } else { "restore" };
     let message = format!("waiting for the {kind} of {} to finish", unfinished.key.name);
     Some(Fault::new(ErrorCode::VolumeWaiting, message))
+}
+
+/// Any container waits, because only its image tells whether it has anonymous volumes.
+fn retirement_fault(pending: &PendingTask) -> Fault {
+    let awaited = match pending.task {
+        RetiredTask::Return => "bring the retired volumes back",
+        RetiredTask::SetAside | RetiredTask::Erase | RetiredTask::EraseUnmoved => {
+            "clear the volumes of a deletion away"
+        }
+    };
+    let cause = pending.fault.as_ref().map(|fault| format!(": {}", fault.message));
+    let message = format!("waiting for this node to {awaited}{}", cause.unwrap_or_default());
+    Fault::new(ErrorCode::VolumeWaiting, message)
 }
 
 fn replaced_fault(name: &str) -> Fault {

@@ -27,6 +27,7 @@ impl GarbageCollector {
         self.is_requested |= before.is_none_or(|before| {
             !state.deployments.ptr_eq(&before.deployments)
                 || !state.deleted_deployments.ptr_eq(&before.deleted_deployments)
+                || !state.retired_deployments.ptr_eq(&before.retired_deployments)
                 || !state.volumes.ptr_eq(&before.volumes)
                 || state.replicas.len() < before.replicas.len()
                 || !state.has_same_neighbours(before, node)
@@ -84,7 +85,8 @@ fn unwanted_volumes(tasks: &Tasks, state: &State, node: &NodeId) -> Vec<String> 
     let used: BTreeSet<String> =
         present(tasks).flat_map(|task| task.assignment().resource_names()).collect();
     let unused = removing.into_keys().filter(|name| !used.contains(name));
-    unused.filter_map(|name| volume_location(state, &name, node)).collect()
+    let locations = unused.filter_map(|name| volume_location(state, &name, node));
+    locations.filter(|location| !state.awaits_set_aside(location, node)).collect()
 }
 
 /// Volumes whose creation or removal on this node is not in the state yet.

@@ -240,8 +240,10 @@ impl Resources {
         node: &NodeId,
         ops: &mut Operations,
     ) {
-        let gone: Vec<_> =
-            self.anonymous.extract_if(.., |_, key| !state.keeps_anonymous_volumes(key)).collect();
+        let is_kept = |key: &ServiceKey| {
+            state.keeps_anonymous_volumes(key) || state.task_before_start(&key.0, node).is_some()
+        };
+        let gone: Vec<_> = self.anonymous.extract_if(.., |_, key| !is_kept(key)).collect();
         for (name, _) in gone.iter().filter(|(name, _)| copy_at(state, name, node).is_none()) {
             self.remove_volume(name, ops);
         }

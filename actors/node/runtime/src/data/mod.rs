@@ -9,4 +9,5 @@ pub(crate) mod mount_points;
 pub(crate) mod mount_table;
 mod prune_guard;
 pub(crate) mod replaced_mounts;
+pub(crate) mod retired_volumes;
 mod writers;

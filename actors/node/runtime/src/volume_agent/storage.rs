@@ -145,7 +145,7 @@ impl Engine {
         Ok(())
     }
 
-    async fn find_volume(&self, name: &str) -> Result<Option<Volume>, EngineFault> {
+    pub(crate) async fn find_volume(&self, name: &str) -> Result<Option<Volume>, EngineFault> {
         match self.query_client().inspect_volume(name).await {
             Err(error) if is_not_found(&error) => Ok(None),
             found => found.map(Some).map_err(|error| fault("inspect volume", &error)),

@@ -48,7 +48,9 @@ pub fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) -> Vec<Wo
     let mut next = BTreeSet::new();
     for copy in state.volume_copies.values() {
         let is_due = copy.key.node == *me && !copy.is_marked && !awaits_maintenance;
-        if is_due && !awaits_receiver(state, copy, running) {
+        let must_stay =
+            || copy.role == Role::Removing && state.awaits_set_aside(&copy.location(), me);
+        if is_due && !awaits_receiver(state, copy, running) && !must_stay() {
             next.extend(work_on_copy(copy, &busy));
         }
     }

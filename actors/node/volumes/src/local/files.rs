@@ -87,12 +87,7 @@ impl LocalBackups {
             found => found,
         });
         let found = found.await.map_err(|error| unreadable(&self.root, &error))?;
-        Ok(Disk {
-            used: found.used_bytes,
-            available: found.available_bytes,
-            used_inodes: found.used_inodes,
-            available_inodes: found.available_inodes,
-        })
+        Ok(disk_of(&found))
     }
 
     /// Changes a record and stores it. The change stays in memory if the disk refuses it.
@@ -200,6 +195,15 @@ impl LocalBackups {
     fn directory(&self, key: &RepositoryKey) -> PathBuf {
         let name = format!("{}.{}", key.deployment, key.incarnation.0);
         self.root.join(lock(&self.cluster).as_str()).join(name)
+    }
+}
+
+pub(crate) fn disk_of(file_system: &FileSystem) -> Disk {
+    Disk {
+        used: file_system.used_bytes,
+        available: file_system.available_bytes,
+        used_inodes: file_system.used_inodes,
+        available_inodes: file_system.available_inodes,
     }
 }
 

@@ -76,7 +76,11 @@ fn result_line(copy: &str, removed: &RemovedVolumeView, removal: &Removal) -> St
     let RemovedVolumeView { name, host, data_kept, .. } = removed;
     let word = if *removal == Removal::Done { "Removed" } else { "Removing" };
     let note = if *data_kept { " from the cluster; its data stays on that host" } else { "" };
-    format!("{word} {copy}volume {name} of {host}{note}\n")
+    let mut text = format!("{word} {copy}volume {name} of {host}{note}\n");
+    if removed.in_local_backups {
+        text += "Local backups still have its data, until they expire within 8 days.\n";
+    }
+    text
 }
 
 fn warn_of_postponement(globals: &Globals, host: &str) {
@@ -226,6 +230,7 @@ mod tests {
             host: "a".into(),
             data_kept: false,
             copy: None,
+            in_local_backups: false,
         };
         let volume = |host: &str, removing| {
             [VolumeView {

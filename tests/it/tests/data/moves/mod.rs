@@ -28,7 +28,7 @@ fn services_move_with_their_data() -> Result<()> {
             notes.move_with_unnamed_volumes(c).context("volumes without a name")?;
             drain::brings_all_data_back(c, &bank, &notes).context("a drain")?;
             drop(bank);
-            c.node(0).ok(&["--yes", "delete", "bank", "--volumes"])?;
+            c.node(0).ok(&["--yes", "delete", "bank", "--purge"])?;
             project_path::stays_on_its_new_node(c).context("./data")
         })
     })

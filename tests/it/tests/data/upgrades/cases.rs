@@ -62,7 +62,7 @@ impl Cases<'_> {
     ) {
         self.run(name, &mut Shop::new(deployment), |c, shop| {
             case(c, shop)?;
-            shop.jaco(c, &["--yes", "delete", deployment, "--volumes"])?.exits(0).map(drop)
+            shop.jaco(c, &["--yes", "delete", deployment, "--purge"])?.exits(0).map(drop)
         });
     }
 }

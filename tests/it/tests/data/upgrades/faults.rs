@@ -96,7 +96,7 @@ fn conclude(
 ) -> Result<()> {
     let ended = trial.await_end(c)?;
     if phase == Phase::Waiting {
-        c.node(0).ok(&["--yes", "delete", BUSY, "--volumes"])?;
+        c.node(0).ok(&["--yes", "delete", BUSY, "--purge"])?;
     }
     // An upgrade that has not begun needs nothing but its turn.
     let has_begun_later = phase == Phase::Waiting && ended["phase"] == "succeeded";

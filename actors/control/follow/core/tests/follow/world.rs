@@ -90,7 +90,9 @@ impl World {
             ["pause", name] => follow::change(name, FollowChange::Pause),
             ["resume", name] => follow::change(name, FollowChange::Resume),
             ["rm", name] => follow::change(name, FollowChange::Remove),
-            ["delete", name] => Command::Delete { deployment: name.into(), volumes: false },
+            ["delete", name] => {
+                Command::Delete { deployment: name.into(), volumes: false, purge: false }
+            }
             ["rollback", name] => rollback(name, None),
             ["rollout", name, "fails"] => {
                 rollback(name, Some(Fault::new(ErrorCode::Unhealthy, "web is unhealthy")))

@@ -173,7 +173,7 @@ fn command(words: &[&str]) -> Command {
         }
         ["rm", _] => Command::ChangeFollow { deployment, change: FollowChange::Remove },
         ["branch", _] => Command::ChangeFollow { deployment, change: add_branch() },
-        ["delete", _] => Command::Delete { deployment, volumes: false },
+        ["delete", _] => Command::Delete { deployment, volumes: false, purge: false },
         ["stop", _, service] => Command::Stop { deployment, services: [service.into()].into() },
         ["start", _] => Command::Start { deployment, services: [].into() },
         ["scale", _, service] => {

@@ -40,6 +40,10 @@ pub fn content_names(state: &State, is_meant: impl Fn(&ContentId) -> bool) -> BT
         state.objects.values().filter(|object| is_meant(&object.content)).map(|object| &object.key);
     let objects =
         objects.map(|key| format!("{} {}{}", key.kind, key.name, of(key.deployment.as_ref())));
+    let retired = state.retired_objects().filter(|object| is_meant(&object.content));
+    let retired = retired.map(|object| &object.key);
+    let retired = retired
+        .map(|key| format!("retired {} {}{}", key.kind, key.name, of(key.deployment.as_ref())));
     let logins =
         state.credentials.values().filter(|login| is_meant(&login.content)).map(|login| &login.key);
     let logins =
@@ -65,6 +69,7 @@ pub fn content_names(state: &State, is_meant: impl Fn(&ContentId) -> bool) -> BT
     let follows =
         follows.map(|follow| format!("login and values of the follow of {}", follow.deployment));
     objects
+        .chain(retired)
         .chain(logins)
         .chain(targets)
         .chain(settings)

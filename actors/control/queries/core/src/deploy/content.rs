@@ -38,6 +38,7 @@ pub fn live_content(state: &State) -> BTreeSet<&ContentId> {
 pub fn content_of_every_node(state: &State) -> impl Iterator<Item = &ContentId> {
     let objects = state.objects.values().map(|object| &object.content);
     objects
+        .chain(state.retired_objects().map(|object| &object.content))
         .chain(state.credentials.values().map(|credential| &credential.content))
         .chain(state.backup_targets.values().map(|target| &target.secret))
         .chain(state.secret_settings.values().map(|setting| &setting.content))

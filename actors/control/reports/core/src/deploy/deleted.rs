@@ -5,6 +5,7 @@
 
 use crate::cluster::nodes::describe_work;
 use jaco_model::entity::{InstanceState, Role, RunState};
+use jaco_model::retired_deployment::{PendingTask, RetiredTask};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
@@ -17,7 +18,24 @@ pub fn is_deleted(state: &State, name: &DeploymentName) -> bool {
     }
     let working = state.work_of(name).filter_map(|work| work.node);
     let removing = volumes_to_remove(state, name).map(|(_, node)| node);
-    !working.chain(removing).any(|node| state.can_act(node))
+    let retiring = retired_tasks(state, name).map(|(node, _)| node);
+    !working.chain(removing).chain(retiring).any(|node| state.can_act(node))
+}
+
+/// Returns the error of a node that is up, and keeps failing to set the volumes aside or to erase them.
+pub(crate) fn hindered_deletion(state: &State, name: &DeploymentName) -> Option<Fault> {
+    let mut tasks = retired_tasks(state, name).filter(|(node, _)| state.can_act(node));
+    tasks.find_map(|(node, pending)| {
+        Some(state.hindered_retirement(name, node, pending.fault.as_ref()?))
+    })
+}
+
+fn retired_tasks<'a>(
+    state: &'a State,
+    name: &'a DeploymentName,
+) -> impl Iterator<Item = (&'a NodeId, &'a PendingTask)> {
+    let tasks = state.retired_deployments_of(name).flat_map(|retired| &retired.pending);
+    tasks.filter(|(_, pending)| pending.task != RetiredTask::Return)
 }
 
 /// Returns the members from which a deletion removes containers, or `with_volumes` also volumes.
@@ -55,10 +73,15 @@ pub fn deletion_obstacle(state: &State, name: &DeploymentName) -> Option<Fault> 
     if is_live {
         return None;
     }
+    if let Some(fault) = hindered_deletion(state, name) {
+        return Some(fault);
+    }
     let work = state.work_of(name).filter_map(|work| Some((describe_work(&work), work.node?)));
     let volumes =
         volumes_to_remove(state, name).map(|(volume, node)| (format!("volume {volume}"), node));
-    let (left, node) = work.chain(volumes).min_by_key(|(_, node)| state.can_act(node))?;
+    let retiring = retired_tasks(state, name).map(|(node, _)| ("its volumes".to_owned(), node));
+    let all = work.chain(volumes).chain(retiring);
+    let (left, node) = all.min_by_key(|(_, node)| state.can_act(node))?;
     let host = host_of(state, node);
     let fault = if state.can_act(node) {
         Fault::new(ErrorCode::InUse, format!("{host} is still removing {left}"))

@@ -1,7 +1,7 @@
 //! Decides whether the goal of a wait is reached, held up, or out of reach.
 
 use super::converged::{is_converged, is_service_converged};
-use super::deleted::{deletion_obstacle, is_deleted};
+use super::deleted::{deletion_obstacle, hindered_deletion, is_deleted};
 use crate::data::restored_start::{failing_replica, is_paused_by_replaced, rollback_after_restore};
 use jaco_model::entity::{InstanceState, Rollout, RolloutState};
 use jaco_model::spec::ServiceSpec;
@@ -80,7 +80,7 @@ impl Goal<'_> {
     /// revision that has failed for good waits only for the decision of its own rollout.
     pub fn failure(&self, state: &State) -> Option<Fault> {
         match self.condition {
-            WaitFor::Deleted => return None,
+            WaitFor::Deleted => return hindered_deletion(state, self.deployment),
             WaitFor::Stopped => return self.failure_of_stop(state),
             WaitFor::Active | WaitFor::Running | WaitFor::Healthy | WaitFor::Completed => {}
         }

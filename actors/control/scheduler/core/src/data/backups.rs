@@ -8,7 +8,7 @@
 //! | [`STOP_LIMIT`] after a restore began to stop the services | fail it |
 //! | [`MOVE_NODE_GRACE`] after either node of a move went down | fail it, at once if its services have stopped |
 //! | `max_downtime` after a move began to stop the services | fail it |
-//! | the expiry of a retired copy | have it removed |
+//! | the expiry of a retired copy, service or deployment | have it removed |
 //!
 //! Like schedules, these cost no pass and leave their deployments settled.
 //!
@@ -67,6 +67,7 @@ impl Backups {
             && old.standbys.ptr_eq(&state.standbys)
             && old.deployments.ptr_eq(&state.deployments)
             && old.deleted_deployments.ptr_eq(&state.deleted_deployments)
+            && old.retired_deployments.ptr_eq(&state.retired_deployments)
             && old.replicas.ptr_eq(&state.replicas)
             && old.volumes.ptr_eq(&state.volumes)
             && old.nodes.ptr_eq(&state.nodes)
@@ -124,6 +125,9 @@ fn coming_steps(state: &State) -> Vec<(WallMs, DataStep)> {
             }
         }
         steps.extend(expiries(state));
+        for (key, retired) in &state.retired_deployments {
+            steps.extend(retired.due_at().map(|at| (at, DataStep::ExpireDeployment(key.clone()))));
+        }
     }
     steps.sort_by_key(|(at, _)| *at);
     steps

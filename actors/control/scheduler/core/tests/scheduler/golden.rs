@@ -73,6 +73,7 @@ impl Script {
             "delete" => self.send(|script| Command::Delete {
                 deployment: script.spec.name.clone(),
                 volumes: false,
+                purge: false,
             }),
             "scale" => self.send(|script| Command::Scale {
                 deployment: script.spec.name.clone(),

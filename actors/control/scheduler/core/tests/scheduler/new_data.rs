@@ -109,7 +109,7 @@ fn a_later_service_joins_the_data_if_it_fits_there() {
 fn new_data_joins_the_volume_of_a_deleted_deployment() {
     for host in ["a", "b", "c"] {
         let mut world = deployed(&[&format!("{WEB} hosts={host}")]);
-        world.send(Command::Delete { deployment: shop(), volumes: false }).unwrap();
+        world.send(Command::Delete { deployment: shop(), volumes: false, purge: false }).unwrap();
         world.converge();
         deploy(&mut world, &[DB, WEB]);
         assert_eq!(hosts(&world, &["db", "web"]), only(host));

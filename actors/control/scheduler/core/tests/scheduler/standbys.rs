@@ -189,7 +189,7 @@ fn an_unwanted_standby_is_removed_only_while_the_primary_has_the_data() {
     for (volumes, expected) in [(false, "b.1 retired"), (true, "b.1 removing")] {
         let mut cluster = Cluster::protected(MANUAL);
         cluster.lose("a");
-        cluster.world.send(Command::Delete { deployment: shop(), volumes }).unwrap();
+        cluster.world.send(Command::Delete { deployment: shop(), volumes, purge: false }).unwrap();
         assert_eq!(cluster.copies(), [expected]);
         assert!(cluster.world.state.standbys.is_empty());
     }
@@ -217,7 +217,10 @@ fn a_diverged_standby_is_kept_and_ignores_late_reports() {
     cluster.world.send(fixtures::report(&old.node, late)).unwrap();
     assert_eq!(cluster.copies(), ["b.1 diverged", "b.2 standby"]);
     assert!(cluster.data("rm jaco_shop_data b 2").contains("is the standby"));
-    cluster.world.send(Command::Delete { deployment: shop(), volumes: true }).unwrap();
+    cluster
+        .world
+        .send(Command::Delete { deployment: shop(), volumes: true, purge: false })
+        .unwrap();
     cluster.wait(0);
     assert_eq!(cluster.copies(), ["b.1 diverged"]);
 }

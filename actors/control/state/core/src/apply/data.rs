@@ -77,8 +77,8 @@ pub(super) use backups::start_now as start_backup;
 pub(super) use reports::report;
 pub(super) use restores::start_first;
 
-use super::deploy::new_code;
 use super::deploy::schedule::stale;
+use super::deploy::{new_code, retirement};
 use super::{Tx, events};
 use crate::rules::data::data_group::DataGroup;
 use crate::rules::data::data_operation::kind_of;
@@ -110,6 +110,13 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &DataChange) -> Result<Reply, Faul
         DataChange::Cancel { group } => cancel(tx, group).map(started),
         DataChange::Acknowledge { group } => backups::acknowledge(tx, group),
         DataChange::RemoveCopy(key) => copies::remove(tx, key),
+        DataChange::RemoveRetiredVolume { key, name, node } => {
+            retirement::remove_volume(tx, key, name, node)
+        }
+        DataChange::RemoveRetiredObjects => {
+            retirement::remove_objects(tx.state, |_| true);
+            Ok(Reply::Done)
+        }
     }
 }
 
@@ -126,6 +133,7 @@ pub(super) fn step(tx: &mut Tx<'_>, step: &DataStep) -> Result<(), Fault> {
         DataStep::ExpireService { deployment, service } => {
             retired_services::expire(tx, deployment, service)
         }
+        DataStep::ExpireDeployment(key) => retirement::expire(tx, key),
         DataStep::EndBackupWait { deployment, request } => {
             new_code::end_wait(tx, deployment, *request)
         }
@@ -162,6 +170,7 @@ pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     lost_data::bind_databases(tx, node);
     copies::remove_node(tx, node);
     local_backups::remove_node(tx, node);
+    retirement::remove_node(tx, node);
     new_code::give_up_on_nodes(tx, |other| other == node, NoBackup::NodeLost);
 }
 

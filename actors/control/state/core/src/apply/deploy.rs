@@ -11,6 +11,7 @@ pub(super) mod remains;
 pub(super) mod report;
 pub(super) mod resource;
 pub(super) mod restart;
+pub(super) mod retirement;
 pub(super) mod revisions;
 pub(super) mod rollback;
 pub(super) mod scale;
@@ -76,11 +77,15 @@ pub(super) fn apply_admitted(
     request: &ApplyDeployment,
     admitted: Admitted<'_>,
 ) -> Result<Reply, Fault> {
-    if request.restores.is_empty() && !data::standby_checks::wants_standby(&request.spec) {
+    let is_plain = request.restores.is_empty() && request.recovers.is_none();
+    if is_plain && !data::standby_checks::wants_standby(&request.spec) {
         return revise(tx, request, admitted);
     }
     // The groups to check and to restore exist only once the revision does.
     tx.atomically(|tx| {
+        if let Some(choice) = request.recovers {
+            tx.state.recover(&request.spec.name, choice)?;
+        }
         let reply = revise(tx, request, admitted)?;
         data::standby_checks::check_deployment(tx.state, &request.spec.name)?;
         data::start_first(tx, &request.spec.name, &request.restores)?;
@@ -266,13 +271,10 @@ pub(super) fn delete(
     tx: &mut Tx<'_>,
     name: &DeploymentName,
     volumes: bool,
+    purge: bool,
 ) -> Result<Reply, Fault> {
-    if volumes && tx.state.has_remains(name) {
-        remains::erase(tx, name);
-        return Ok(Reply::Done);
-    }
     let Some(deployment) = tx.state.deployments.get(name) else {
-        return Err(tx.unknown_deployment(name));
+        return delete_remains(tx, name, volumes, purge);
     };
     if deployment.deleting.is_none() {
         shared_networks::check_unused(tx.state, name)?;
@@ -280,8 +282,12 @@ pub(super) fn delete(
     let mut deployment = deployment.as_ref().clone();
     // A repeated delete can add `--volumes` but cannot take it back.
     let wanted = Some(volumes || deployment.deleting == Some(true));
-    if deployment.deleting == wanted {
+    if purge {
+        retirement::purge(tx, name);
+    } else if deployment.deleting == wanted {
         return Ok(Reply::Done);
+    } else if volumes {
+        retirement::begin(tx, name)?;
     }
     if !volumes && tx.state.feature_level() >= level::DELETED_DEPLOYMENTS {
         deployment.retired = retired_services::on_deletion(tx.state, &deployment, tx.now);
@@ -299,5 +305,24 @@ pub(super) fn delete(
     );
     volume::mark_adopted(tx, name);
     release_volumes(tx, name);
+    Ok(Reply::Done)
+}
+
+/// Deletes what a deployment that is gone has left.
+fn delete_remains(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    volumes: bool,
+    purge: bool,
+) -> Result<Reply, Fault> {
+    let has_remains = volumes && tx.state.has_remains(name);
+    if purge && (has_remains || tx.state.has_retired_data(name)) {
+        retirement::purge(tx, name);
+    } else if has_remains {
+        retirement::begin(tx, name)?;
+    } else {
+        return Err(tx.unknown_deployment(name));
+    }
+    remains::erase(tx, name, purge);
     Ok(Reply::Done)
 }

@@ -10,6 +10,7 @@ mod data;
 mod local_backups;
 mod replica;
 mod retention;
+mod retired_deployments;
 
 pub(super) use alert::{alert_began, alert_ended};
 pub(super) use audited::audited;
@@ -20,6 +21,7 @@ pub(super) use data::{
 };
 pub(super) use local_backups::{deploy_backup_ended, local_backups_evicted, local_coverage_lost};
 pub(super) use replica::{instance, instance_ended, unclean_stop, waiting};
+pub(super) use retired_deployments::{retired_volumes_lost, retirement_hindered};
 
 use super::{Tx, replay};
 use jaco_model::entity::{ClusterEvent, EventId, EventType, Node, Rollout, RolloutState, Run};

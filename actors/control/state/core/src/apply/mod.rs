@@ -45,6 +45,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use traffic::{acme, address, entry, failing_routes};
 
+/// The number of log indexes that a unique number tells apart within one millisecond.
+const INDEXES: u64 = 4_096;
+
 /// The result of a command and the events that it caused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
@@ -126,7 +129,9 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::ReportBackups { node, schedule } => recovery::report_backups(tx, node, schedule),
         Command::Apply(request) => deploy::apply(tx, request),
         Command::Rollback(rollback) => deploy::rollback::roll_back(tx, rollback),
-        Command::Delete { deployment, volumes } => deploy::delete(tx, deployment, *volumes),
+        Command::Delete { deployment, volumes, purge } => {
+            deploy::delete(tx, deployment, *volumes || *purge, *purge)
+        }
         Command::EraseLogs { deployment } => deploy::erase_logs(tx, deployment),
         Command::Scale { deployment, services } => scale::scale(tx, deployment, services),
         Command::Stop { deployment, services } => stop::stop(tx, deployment, services),
@@ -310,8 +315,12 @@ impl<'a> Tx<'a> {
     /// Returns a number above 0 that no other entry gets. The time alone repeats after a correction of the
     /// clock, and the index alone after a rescue.
     fn unique_number(&self) -> u64 {
-        const INDEXES: u64 = 4_096;
         self.now.0.wrapping_mul(INDEXES).wrapping_add(self.index % INDEXES).max(1)
+    }
+
+    /// Returns the time of the entry that has made a [`Tx::unique_number`].
+    fn time_of_number(number: u64) -> WallMs {
+        WallMs(number / INDEXES)
     }
 
     fn emit_dropped(&mut self, fault: Fault) {

@@ -6,9 +6,21 @@ use jaco_model::entity::{
 };
 use jaco_model::error::Facts;
 use jaco_model::local_backup::LocalRepository;
+use jaco_model::retired_deployment::RetiredDeployment;
 
 // It is a copy of the node's record, whose times do not follow a clock that is set back.
 impl Entity for LocalRepository {}
+
+impl Entity for RetiredDeployment {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.retired_at);
+        visit(&mut self.expires_at);
+        self.services.values_mut().for_each(|service| visit(&mut service.removed_at));
+        self.objects.iter_mut().for_each(|object| object.visit_times(visit));
+        let records = self.volumes.iter_mut().filter_map(|volume| volume.record.as_mut());
+        records.for_each(|record| record.visit_times(visit));
+    }
+}
 
 impl Entity for BackupTarget {
     fn visit_times(&mut self, visit: Visit<'_>) {

@@ -12,6 +12,7 @@ use jaco_model::entity::{
     ScopeRecord, SlotAddress, Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::local_backup::LocalRepository;
+use jaco_model::retired_deployment::RetiredDeployment;
 use jaco_model::view::Problem;
 use jaco_model::{ContentId, DeploymentName, Fault};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,7 @@ impl State {
         view.hide_labels(rights);
         view.hide_target_secrets();
         view.hide_earlier_incarnations();
+        view.hide_retired_deployments(self, rights);
         view.hide_one_off_errors(rights);
         Arc::new(view)
     }
@@ -154,6 +156,21 @@ impl State {
         for key in self.local_repositories.clone().keys() {
             if self.incarnation_of(&key.deployment) != Some(key.incarnation) {
                 self.local_repositories.remove(key);
+            }
+        }
+    }
+
+    /// Leaves only the tasks for which a deletion or a start waits, and nothing of what is retired.
+    fn hide_retired_deployments(&mut self, whole: &State, rights: &Rights) {
+        self.retired_deployments.clear();
+        for (key, retired) in &whole.retired_deployments {
+            let mut pending = retired.pending.clone();
+            pending.retain(|_, pending| pending.task.uses_plain_names());
+            if rights.reads(&key.deployment) && !pending.is_empty() {
+                let empty =
+                    RetiredDeployment::new(key.clone(), retired.retired_at, retired.expires_at);
+                let progress = RetiredDeployment { pending, ..empty };
+                self.retired_deployments.insert(key.clone(), Arc::new(progress));
             }
         }
     }

@@ -12,6 +12,7 @@ pub(crate) mod instances;
 pub(crate) mod lease;
 pub(crate) mod new_code;
 pub(crate) mod resource;
+pub(crate) mod retired_deployments;
 pub(crate) mod retirement;
 pub(crate) mod rotation;
 pub(crate) mod stopped;

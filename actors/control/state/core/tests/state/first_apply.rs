@@ -27,7 +27,9 @@ fn the_first_apply_outlasts_the_history_but_not_a_deletion() {
     assert_eq!(apply_many(&mut harness), (oldest_kept, oldest_kept));
     let last = harness.state.current(&"shop".into()).unwrap().applied_at;
 
-    harness.run(Command::Delete { deployment: "shop".into(), volumes: false }).unwrap();
+    harness
+        .run(Command::Delete { deployment: "shop".into(), volumes: false, purge: false })
+        .unwrap();
     harness.run(fixture::schedule(vec![Step::Purge { deployment: "shop".into() }])).unwrap();
     assert_eq!(harness.state.first_applied_at(&"shop".into()), None);
     assert!(apply_many(&mut harness).1 > last);

@@ -165,7 +165,7 @@ fn a_restore_pauses_the_follow() {
 
 #[test]
 fn the_secrets_of_a_follow_are_kept_until_it_is_removed() {
-    let delete = Command::Delete { deployment: "shop".into(), volumes: false };
+    let delete = Command::Delete { deployment: "shop".into(), volumes: false, purge: false };
     for removal in [follow::change("shop", FollowChange::Remove), delete] {
         let mut harness = following(follow::settings("shop"));
         assert_eq!(live_content(&harness.state).len(), 2);

@@ -41,7 +41,8 @@ fn the_audit_log_keeps_its_newest_ten_thousand_lines() {
 fn the_oldest_results_are_evicted() {
     let mut state = shop();
     for i in 0..65_540 {
-        let command = Command::Delete { deployment: DeploymentName::from("x"), volumes: false };
+        let command =
+            Command::Delete { deployment: DeploymentName::from("x"), volumes: false, purge: false };
         let envelope = fixture::envelope(100 + i, 10_000 + i, command);
         let index = state.applied_index + 1;
         jaco_state::apply(&mut state, index, &envelope).result.unwrap_err();

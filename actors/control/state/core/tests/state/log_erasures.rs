@@ -10,7 +10,7 @@ use jaco_state::LogErasure;
 fn commands(name: &str, volumes: bool) -> [Command; 3] {
     [
         fixture::apply_command(name, vec![fixture::service("web", 0)]),
-        Command::Delete { deployment: name.into(), volumes },
+        Command::Delete { deployment: name.into(), volumes, purge: false },
         fixture::schedule(vec![Step::Purge { deployment: name.into() }]),
     ]
 }

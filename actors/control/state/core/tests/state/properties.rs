@@ -117,9 +117,11 @@ impl Choice {
                 expected_revision: (self.b.is_multiple_of(5)).then_some(Revision(2)),
             }),
             5 if self.fits && !self.c.is_multiple_of(4) => self.apply(),
-            5 => {
-                Command::Delete { deployment: self.deployment(), volumes: self.b.is_multiple_of(2) }
-            }
+            5 => Command::Delete {
+                deployment: self.deployment(),
+                volumes: self.b.is_multiple_of(2),
+                purge: false,
+            },
             6 => {
                 let (deployment, service) = self.subject(state);
                 Command::Scale { deployment, services: [(service, u32::from(self.c % 5))].into() }

@@ -69,6 +69,7 @@ pub(crate) fn command(harness: &Harness, line: &Line<'_>) -> Command {
         "delete" => Command::Delete {
             deployment: DeploymentName::from(line.word(1)),
             volumes: line.has("volumes"),
+            purge: false,
         },
         "scale" => {
             let numbers = line.words[2..].iter().filter(|word| !word.starts_with("id="));

@@ -7,6 +7,7 @@ use super::report::{Container, Image, Occupant, known_directories};
 use jaco_endpoints::view::{DiskItem, DiskItemKind as Kind, FreeCommand};
 use jaco_kit_core::shell_quote;
 use jaco_model::entity::{Instance, Node, Role, Slot, Volume, VolumeCopy};
+use jaco_model::retired_deployment::SET_ASIDE_PREFIX;
 use jaco_model::{DeploymentName, WallMs};
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ const SHORT_ID: usize = 12;
 
 const WORK_FILES: &str = "the spools, caches and WAL of backups, moves and standbys; JACO removes \
                           them when it no longer needs them";
+const RETIRED: &str = "data of a deleted deployment; it expires, and goes first if space is short";
 const SHRINK: &str =
     "delete files through its service, or use `jaco move` and remove the retired copy";
 
@@ -42,6 +44,13 @@ impl Adviser<'_> {
     /// Returns the item without its size.
     pub(super) fn item(&self, occupant: &Occupant) -> DiskItem {
         match occupant {
+            // Their names are only for the scopes that can recover them.
+            Occupant::Volume { name, deployment: None, is_abandoned: false }
+            | Occupant::WorkFiles { volume: name, deployment: None }
+                if name.starts_with(SET_ASIDE_PREFIX) =>
+            {
+                item(Kind::Volume, "retired", None, RETIRED)
+            }
             Occupant::Volume { name, deployment, is_abandoned } => {
                 self.volume(name, deployment.as_ref(), *is_abandoned)
             }

@@ -13,14 +13,14 @@ use std::sync::Arc;
 const SITE: &str = "app: {image: app}, cache: {image: 'redis:7'}, db: {image: 'postgres:15'}";
 const NAMED: &str = "db: {image: app, volumes: ['data:/data']}";
 
-fn create_secret(world: &mut World, name: &str) {
+pub(crate) fn create_secret(world: &mut World, name: &str) {
     let key = ObjectKey { kind: ObjectKind::Secret, name: name.into(), deployment: Some(shop()) };
     let change =
         ResourceChange::CreateObject { key, content: name.into(), labels: BTreeMap::new() };
     world.send(change.into()).unwrap();
 }
 
-fn secrets(world: &World) -> Vec<&str> {
+pub(crate) fn secrets(world: &World) -> Vec<&str> {
     world.state.objects.keys().map(|key| key.name.as_str()).collect()
 }
 
@@ -123,7 +123,7 @@ fn a_deletion_with_volumes_removes_all_also_after_one_without() {
         assert!(!keeps(&world, "db") && secrets(&world).is_empty());
         assert!(world.state.volumes.values().all(|volume| volume.removing));
         assert!(world.state.log_erasures.contains_key("shop"));
-        let again = world.send(Command::Delete { deployment: shop(), volumes: true });
+        let again = world.send(Command::Delete { deployment: shop(), volumes: true, purge: false });
         assert_eq!(again.unwrap_err().code, ErrorCode::DeploymentNotFound);
     }
 }
@@ -136,7 +136,7 @@ fn a_volume_that_a_renamed_deployment_mounts_is_spared() {
     store.volumes.retain(|key, _| key == "data");
     store.volumes.values_mut().for_each(|volume| volume.external = true);
     world.send(jaco_fixtures::apply(store)).unwrap();
-    world.send(Command::Delete { deployment: shop(), volumes: true }).unwrap();
+    world.send(Command::Delete { deployment: shop(), volumes: true, purge: false }).unwrap();
     assert!(!world.state.volumes_named("jaco_shop_data").next().unwrap().removing);
 }
 
@@ -145,7 +145,7 @@ fn the_deletion_says_what_stays() {
     let notices = |services: &str| {
         let mut world = World::crowded(services);
         create_secret(&mut world, "password");
-        world.send(Command::Delete { deployment: shop(), volumes: false }).unwrap();
+        world.send(Command::Delete { deployment: shop(), volumes: false, purge: false }).unwrap();
         Vec::from_iter(kept_notices(&world.state, &shop()).into_iter().map(|notice| notice.message))
     };
     let expected = [

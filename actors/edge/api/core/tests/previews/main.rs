@@ -17,6 +17,7 @@ mod moved_tags;
 mod outcome;
 mod project_data;
 mod replica_volumes;
+mod retired_deployments;
 mod retired_services;
 mod undo;
 mod upgrades;

@@ -186,7 +186,7 @@ impl World {
 
     /// Deletes the deployment, and waits until it is gone.
     pub(crate) fn delete(&mut self, volumes: bool) {
-        self.send(Command::Delete { deployment: shop(), volumes }).unwrap();
+        self.send(Command::Delete { deployment: shop(), volumes, purge: false }).unwrap();
         self.settle();
     }
 

@@ -10,6 +10,7 @@ use crate::server::response::{ApiError, ApiResult};
 use crate::traffic::custom_certificate;
 use futures_util::future::join_all;
 use jaco_api_core::backups::Listing;
+use jaco_api_core::deletion::Recovery;
 use jaco_api_core::host_data::{self, HostData};
 use jaco_api_core::{
     Answers, BackupQuery, Compiled, ConfigQuery, Decision, Facts, FilePair, FoundImage, Home,
@@ -21,6 +22,7 @@ use jaco_images::{Lookup, ResolvedImage, WantedImage};
 use jaco_model::access::Rights;
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::ImagePin;
+use jaco_model::retired_deployment::is_local_source;
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_postgres::Major;
 use jaco_queries::cluster_providers;
@@ -71,7 +73,15 @@ pub(crate) async fn decide(
     }
     let project = documents.project.clone().unwrap_or_default();
     let name = DeploymentName::new(&documents.name);
-    let mut facts = facts(cluster, current_state(cluster, &name).await?);
+    let mut state = current_state(cluster, &name).await?;
+    let mut recovered = None;
+    if let Some(source) = options.restore_from.as_deref().filter(|source| is_local_source(source)) {
+        let accepts_loss = project.has_new_volumes();
+        let recovery = Recovery::select(&state, &caller.requester(), &name, source, accepts_loss)?;
+        state = Arc::new(recovery.state);
+        recovered = Some((recovery.choice, recovery.warnings));
+    }
+    let mut facts = facts(cluster, state);
     facts.home = home(cluster, &facts, &name, &project).await?;
     cluster.check_content(&facts.state, caller, project.content.values().collect())?;
     let gatherer = Gatherer::new(cluster, caller, &name, goal).with_project(&facts.state, project);
@@ -79,7 +89,13 @@ pub(crate) async fn decide(
 
     let project = gatherer.project().clone();
     let request = Request { requester: caller.requester(), compiled, project, options };
-    Ok(gatherer.run(facts, move |facts| jaco_api_core::decide(&request, facts)).await?)
+    let (facts, mut decision) =
+        gatherer.run(facts, move |facts| jaco_api_core::decide(&request, facts)).await?;
+    if let Some((choice, warnings)) = recovered {
+        decision.command.recovers = Some(choice);
+        decision.warnings = [warnings, decision.warnings].concat();
+    }
+    Ok((facts, decision))
 }
 
 /// Returns the facts that this node has without asking.

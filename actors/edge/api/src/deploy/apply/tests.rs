@@ -125,7 +125,7 @@ impl World {
             ["rm", name, from] => {
                 Command::RemoveVolume { name: name.to_owned(), node: Some(from.into()) }
             }
-            ["delete"] => Command::Delete { deployment, volumes: false },
+            ["delete"] => Command::Delete { deployment, volumes: false, purge: false },
             ["rollback"] => self.rollback(None, None),
             ["rollback", number] => self.rollback(Some(Revision(number.parse().unwrap())), None),
             ["scale", service, count] => Command::Scale {

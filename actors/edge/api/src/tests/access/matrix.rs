@@ -264,7 +264,7 @@ fn commands(state: &State, name: &str) -> Vec<(Row, Command)> {
         (Row::Deploy, data(DataChange::Acknowledge { group })),
         (Row::Admin, data(DataChange::RemoveTarget { name: "spare".into() })),
         (Row::Deploy, jaco_fixtures::apply(jaco_fixtures::deployment(name, &[]))),
-        (Row::Deploy, Command::Delete { deployment: name.into(), volumes: true }),
+        (Row::Deploy, Command::Delete { deployment: name.into(), volumes: true, purge: false }),
         (Row::Deploy, Command::Scale { deployment: name.into(), services: BTreeMap::new() }),
         (Row::Deploy, Command::Stop { deployment: name.into(), services: BTreeSet::new() }),
         (Row::Deploy, Command::Start { deployment: name.into(), services: BTreeSet::new() }),

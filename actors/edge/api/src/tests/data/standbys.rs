@@ -301,7 +301,8 @@ async fn removals_name_the_standby_of_a_lost_primary() {
         server.call(call).await.unwrap().warnings
     };
     let deletion = async || {
-        let call = PlanDelete { name: "shop".into(), query: DeleteQuery { volumes: false } };
+        let call =
+            PlanDelete { name: "shop".into(), query: DeleteQuery { volumes: false, purge: false } };
         messages(&server.call(call).await.unwrap().warnings)
     };
     assert!(removal("b").await.is_empty());
@@ -418,7 +419,7 @@ async fn a_deletion_names_the_diverged_copy_that_it_keeps() {
     let server = whole().await;
     report_standby(&server, StandbyReport::Diverged { data_as_of: WallMs(1), wal_as_of: None });
     for volumes in [false, true] {
-        let call = PlanDelete { name: "shop".into(), query: DeleteQuery { volumes } };
+        let call = PlanDelete { name: "shop".into(), query: DeleteQuery { volumes, purge: false } };
         let warnings = messages(&server.call(call).await.unwrap().warnings);
         assert!(warnings.contains("the diverged copy 1 of shopdata stays on b"), "{warnings}");
     }

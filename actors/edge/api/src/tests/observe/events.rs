@@ -80,7 +80,9 @@ async fn a_confined_token_sees_no_node_and_a_deleted_deployment_keeps_its_events
     let server = Server::with_shop().await;
     let purge = jaco_fixtures::schedule(vec![Step::Purge { deployment: "shop".into() }]);
     let cordon = Command::ManageNode { node: "a".into(), action: NodeAction::Cordon };
-    for command in [cordon, Command::Delete { deployment: "shop".into(), volumes: false }, purge] {
+    for command in
+        [cordon, Command::Delete { deployment: "shop".into(), volumes: false, purge: false }, purge]
+    {
         server.daemon.commit(command).unwrap();
     }
     let list = async |caller: &Server, target: Option<&str>, kinds: Option<&str>| {

@@ -207,8 +207,10 @@ async fn a_plain_read_of_a_deleted_deployment_points_its_readers_to_the_kept_log
 #[actix_web::test]
 async fn the_logs_of_a_deleted_deployment_are_erased_by_those_who_could_delete_it() {
     let server = keeping(vec![kept("blog/web", "blog-web-0.g1", "old")]).await;
-    let delete =
-        |name: &str| DeleteDeployment { name: name.into(), query: DeleteQuery { volumes: true } };
+    let delete = |name: &str| DeleteDeployment {
+        name: name.into(),
+        query: DeleteQuery { volumes: true, purge: false },
+    };
     let fault = server.call(delete("shp")).await.unwrap_err();
     assert_eq!((fault.code, fault.detail("suggestion")), (ErrorCode::DeploymentNotFound, None));
     server.with_token("read,deploy:shop").call(delete("blog")).await.unwrap_err();
@@ -225,7 +227,10 @@ async fn an_erasure_is_recorded_for_a_node_that_is_down() {
     let down = Fault::new(ErrorCode::NodeUnreachable, "");
     server.daemon.logs.kept.lock().unwrap().insert("b".into(), Err(down));
     for (name, is_recorded) in [("blog".to_owned(), true), ("a".repeat(300), false)] {
-        let delete = DeleteDeployment { name: name.clone(), query: DeleteQuery { volumes: true } };
+        let delete = DeleteDeployment {
+            name: name.clone(),
+            query: DeleteQuery { volumes: true, purge: false },
+        };
         server.call(delete).await.unwrap_err();
         assert_eq!(server.daemon.state().log_erasures.contains_key(name.as_str()), is_recorded);
     }

@@ -61,7 +61,7 @@ impl World {
             ["loopback", replica] => self.listen_on_loopback(replica),
             ["drain", node] => self.change(node, |node| node.drain = Some(Drain::Move)),
             ["delete", name] => {
-                self.send(Command::Delete { deployment: name.into(), volumes: false })
+                self.send(Command::Delete { deployment: name.into(), volumes: false, purge: false })
             }
             ["scale", name, service, count] => {
                 let services = [(service.into(), count.parse().unwrap())].into();

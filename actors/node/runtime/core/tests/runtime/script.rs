@@ -67,7 +67,8 @@ impl Script {
             ("delete", options) => {
                 let deployment = DeploymentName::from(fixture::DEPLOYMENT);
                 let volumes = options.contains(&"volumes");
-                world.write(Command::Delete { deployment, volumes });
+                // The task `volumes`, which sets retired volumes aside, is no part of this world.
+                world.write(Command::Delete { deployment, volumes, purge: volumes });
             }
             ("remove-volume", [name]) => {
                 world.write(Command::RemoveVolume { name: (*name).to_owned(), node: None });

@@ -5,6 +5,7 @@
 use super::budget::Disk;
 use super::store::{LocalRecord, LocalStore};
 use jaco_model::local_backup::{LOCAL_KEPT, LocalBackup, RepositoryKey};
+use jaco_model::retired_deployment::RetiredPhase;
 use jaco_model::{Millis, Revision, WallMs};
 use jaco_queries::{is_local_backup_read, needed_local_backups};
 use jaco_state::State;
@@ -41,6 +42,7 @@ pub fn next_upkeep(
 ) -> Option<Upkeep> {
     let is_erased = |key: &&RepositoryKey| {
         state.local_repositories.get(*key).is_some_and(|copy| copy.is_erased)
+            || has_ended_with_deployment(state, key, now)
     };
     if let Some(key) = store.records.keys().find(is_erased) {
         return Some(Upkeep::Erase(key.clone()));
@@ -104,10 +106,13 @@ fn is_older(time: WallMs, age: Millis, now: WallMs) -> bool {
     time.0.abs_diff(now.0) > age.0
 }
 
-/// Returns the age at which the backups of a repository expire. It is the one place that decides this,
-/// also for a deployment that is deleted.
-fn lifetime(_: &State, _: &RepositoryKey) -> Millis {
-    LOCAL_KEPT
+/// The backups of a retired deployment end with it, also while no leader records its expiry.
+fn has_ended_with_deployment(state: &State, key: &RepositoryKey, now: WallMs) -> bool {
+    state.retirement_of(key).is_some_and(|retired| match retired.phase {
+        RetiredPhase::Kept => retired.expires_at <= now && !state.is_paused(),
+        RetiredPhase::Recovered => false,
+        RetiredPhase::Erased => true,
+    })
 }
 
 fn expiry(state: &State, record: &LocalRecord, now: WallMs) -> Option<Upkeep> {
@@ -122,7 +127,7 @@ fn expiry(state: &State, record: &LocalRecord, now: WallMs) -> Option<Upkeep> {
     }
     // The record of data that is still here changes each night.
     let last_attempt = record.began_at.unwrap_or(repository.attempted_at);
-    if is_deleted(state, key) || is_older(last_attempt, lifetime(state, key), now) {
+    if is_deleted(state, key) || is_older(last_attempt, LOCAL_KEPT, now) {
         return Some(Upkeep::Remove(key.clone()));
     }
     (record.bytes > 0 || !repository.backups.is_empty()).then(|| Upkeep::Clear(key.clone()))
@@ -140,7 +145,7 @@ fn unexpired(state: &State, record: &LocalRecord, now: WallMs) -> Vec<LocalBacku
         Some(_) | None => true,
     };
     let stays = |own: &&LocalBackup| {
-        let is_expired = is_older(own.backup.time, lifetime(state, key), now);
+        let is_expired = is_older(own.backup.time, LOCAL_KEPT, now);
         (!is_expired && (backups.last() == Some(*own) || is_wanted(own)))
             || is_local_backup_read(state, &own.backup.id)
     };

@@ -13,6 +13,7 @@ mod local_attempts;
 mod mover;
 mod pauses;
 mod plan;
+mod retired;
 mod room;
 mod samples;
 mod source;

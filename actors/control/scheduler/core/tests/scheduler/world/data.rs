@@ -60,7 +60,9 @@ pub(crate) fn run(world: &mut World, spec: &DeploymentSpec, text: &str) -> Strin
             let copy = copy_key(world, name, host, number);
             fixtures::report(&world.node_id(host), DataReport::Kept { copy })
         }
-        ["delete"] => Command::Delete { deployment: spec.name.clone(), volumes: true },
+        ["delete"] => {
+            Command::Delete { deployment: spec.name.clone(), volumes: true, purge: false }
+        }
         ["frequent", group, outcome] => frequent(world, key(group), outcome),
         ["fail", group, ref code @ ..] => {
             let DataOperation { id, node, .. } = world.state.open_operation(&key(group)).unwrap();
@@ -305,6 +307,7 @@ pub(crate) fn describe_step(world: &World, step: &DataStep) -> String {
         DataStep::Finish { operation } => format!("finish operation {operation}"),
         DataStep::Standby { group, step } => super::standbys::describe_step(world, group, step),
         DataStep::ExpireService { deployment, service } => format!("expire {deployment}/{service}"),
+        DataStep::ExpireDeployment(key) => format!("expire retired {}", key.deployment),
         DataStep::EndBackupWait { deployment, .. } => format!("end the backups of {deployment}"),
         DataStep::Expire(CopyKey { name, node, number }) => {
             format!("expire copy {number} of {name} on {}", world.node_name(node))

@@ -33,11 +33,15 @@ pub(in crate::apply) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Faul
         Command::RevokeToken { name, .. } if name == tx.identity => return Ok(()),
 
         Command::Apply(apply) => {
+            if apply.recovers.is_some() {
+                require_scope(tx.rights(), tx.identity, &Deploy)?;
+            }
             let sources = apply.restores.iter().map(|restore| &restore.from.deployment);
             return require_deployments(tx, std::iter::once(&apply.spec.name).chain(sources));
         }
         Command::ChangeData { change } => return check_data(tx, change),
         Command::Rollback(rollback) => DeployOne(rollback.deployment.clone()),
+        Command::Delete { purge: true, .. } => Admin,
         Command::Delete { deployment, .. }
         | Command::EraseLogs { deployment }
         | Command::Scale { deployment, .. }
@@ -147,6 +151,8 @@ fn check_data(tx: &Tx<'_>, change: &DataChange) -> Result<(), Fault> {
         }
         DataChange::StoreTarget(_)
         | DataChange::RemoveTarget { .. }
+        | DataChange::RemoveRetiredVolume { .. }
+        | DataChange::RemoveRetiredObjects
         | DataChange::RemoveCopy(_) => require_scope(tx.rights(), tx.identity, &Admin),
     }
 }

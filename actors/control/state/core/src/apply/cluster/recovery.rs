@@ -102,6 +102,8 @@ fn restore_content(tx: &mut Tx<'_>, restore: &Restore) {
     for object in before.objects.values().filter(|object| lacks(&object.content)) {
         tx.state.take::<Object>(&object.key);
     }
+    let is_lost = |object: &Object| !restore.content.contains(&object.content);
+    crate::apply::deploy::retirement::remove_objects(tx.state, is_lost);
     for credential in before.credentials.values().filter(|credential| lacks(&credential.content)) {
         tx.state.take::<Credential>(&credential.key);
     }

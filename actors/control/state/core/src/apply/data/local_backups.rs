@@ -8,11 +8,14 @@ use jaco_model::command::NewRestore;
 use jaco_model::local_backup::{
     LOCAL_KEPT, LOCAL_TARGET, LocalBackup, LocalRepository, Omission, RepositoryKey,
 };
+use jaco_model::retired_deployment::RetiredPhase;
 use jaco_model::{ErrorCode, Fault, NodeId, level};
 
 pub(super) fn record(tx: &mut Tx<'_>, reported: &LocalRepository) {
     let old = tx.state.local_repositories.get(&reported.key).cloned();
-    let is_erased = old.as_ref().is_some_and(|old| old.is_erased);
+    let retirement = tx.state.retirement_of(&reported.key);
+    let is_erased = old.as_ref().is_some_and(|old| old.is_erased)
+        || retirement.is_some_and(|retired| retired.phase == RetiredPhase::Erased);
     if let Some(old) = old.filter(|old| !old.is_erased) {
         for omission in lost_coverage(tx.state, &old, reported) {
             events::local_coverage_lost(tx, &reported.key, &omission);
@@ -54,7 +57,9 @@ pub(super) fn forget(tx: &mut Tx<'_>, key: &RepositoryKey, is_for_space: bool) {
     let Some(old) = tx.state.take::<LocalRepository>(key) else { return };
     let now = tx.now;
     let is_unexpired = |local: &LocalBackup| local.backup.time.after(LOCAL_KEPT) > now;
-    if is_for_space && !old.is_erased && old.backups.iter().any(is_unexpired) {
+    // The event would be read by whoever has the name now.
+    let is_present = tx.state.incarnation_of(&key.deployment) == Some(key.incarnation);
+    if is_for_space && is_present && !old.is_erased && old.backups.iter().any(is_unexpired) {
         events::local_backups_evicted(tx, key);
     }
 }

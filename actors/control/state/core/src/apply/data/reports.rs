@@ -8,8 +8,8 @@ use super::{
 };
 use crate::apply::Tx;
 use crate::apply::cluster::node::unknown_node;
-use crate::apply::deploy::new_code;
 use crate::apply::deploy::schedule::not_found;
+use crate::apply::deploy::{new_code, retirement};
 use jaco_model::command::{DataReport, Reply};
 use jaco_model::entity::{DataOperation, DataPhase, Instance};
 use jaco_model::{ErrorCode, Fault, InstanceId, NodeId};
@@ -52,6 +52,7 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
         DataReport::DeployBackup { deployment, request, outcome } => {
             new_code::on_report(tx, node, deployment, *request, outcome);
         }
+        DataReport::Retired { key, report } => retirement::on_report(tx, node, key, report),
         DataReport::Standby { id, step } => standbys::on_report(tx, node, *id, step)?,
         DataReport::Halted { group, is_halted } => {
             standbys::record_halt(tx, node, group, *is_halted);

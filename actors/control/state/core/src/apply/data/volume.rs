@@ -2,6 +2,7 @@
 
 use super::{copies, data_constraints, directories, retired_services};
 use crate::apply::cluster::node::invalid;
+use crate::apply::deploy::retirement;
 use crate::apply::{Tx, replay};
 use crate::{State, host_of};
 use jaco_model::command::{Reply, VolumeReport};
@@ -108,16 +109,18 @@ fn take_over(tx: &mut Tx<'_>, existing: Volume, report: &VolumeReport) -> Result
 }
 
 /// Marks the volumes for removal once a deployment deleted with `--volumes` has no instances left.
-/// Adopted volumes stay.
+/// Adopted volumes stay, and without a purge so do those that cannot be set aside.
 pub(in crate::apply) fn release_volumes(tx: &mut Tx<'_>, name: &DeploymentName) {
-    let wanted = tx.state.deployments.get(name).is_some_and(|d| d.deleting == Some(true));
-    if !wanted || tx.state.instances_in(name).next().is_some() {
+    let Some(deployment) = tx.state.deployments.get(name) else { return };
+    if deployment.deleting != Some(true) || tx.state.instances_in(name).next().is_some() {
         return;
     }
+    let erases = retirement::erases_at_once(tx.state, deployment);
     copies::release_retired(tx, name);
     let of_deployment = tx.state.volumes.values().filter(|volume| volume.deployment == *name);
+    let is_kept = |volume: &Volume| volume.adopted || (!erases && State::cannot_set_aside(volume));
     let volumes: Vec<Arc<Volume>> =
-        of_deployment.filter(|volume| !volume.adopted).cloned().collect();
+        of_deployment.filter(|volume| !is_kept(volume)).cloned().collect();
     for volume in volumes {
         discard(tx, &volume);
     }

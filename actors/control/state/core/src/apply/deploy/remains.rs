@@ -3,9 +3,9 @@
 //! Tested by `tests/previews/deletions.rs` of the API's core.
 
 use super::resource;
-use crate::DeletedDeployment;
 use crate::apply::Tx;
 use crate::apply::data::{copies, volume};
+use crate::{DeletedDeployment, State};
 use jaco_model::DeploymentName;
 use jaco_model::entity::{AuditType, Deployment};
 
@@ -31,11 +31,13 @@ pub(in crate::apply) fn release(tx: &mut Tx<'_>, name: &DeploymentName) {
 }
 
 /// Removes all that a deletion with volumes would have removed in the first place.
-pub(super) fn erase(tx: &mut Tx<'_>, name: &DeploymentName) {
+pub(super) fn erase(tx: &mut Tx<'_>, name: &DeploymentName, purge: bool) {
     tx.state.take::<DeletedDeployment>(name);
     copies::release_retired(tx, name);
     for remaining in Vec::from_iter(tx.state.remaining_volumes(name).cloned()) {
-        volume::discard(tx, &remaining);
+        if purge || !State::cannot_set_aside(&remaining) {
+            volume::discard(tx, &remaining);
+        }
     }
     resource::remove_objects(tx, name, |_| true);
     tx.state.erase_logs(name);

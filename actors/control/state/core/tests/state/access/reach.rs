@@ -428,7 +428,9 @@ fn a_deleted_deployment_starts_without_reach() {
     let mut world = World::new();
     let routed = || apply("shop", |spec| spec.routes.push(route("example.com", "")));
     world.local(routed());
-    world.token(Command::Delete { deployment: "shop".into(), volumes: false }).unwrap();
+    world
+        .token(Command::Delete { deployment: "shop".into(), volumes: false, purge: false })
+        .unwrap();
     world.local(fixture::schedule(vec![Step::Purge { deployment: "shop".into() }]));
     assert_eq!(world.additions(routed()), "domain example.com");
 }

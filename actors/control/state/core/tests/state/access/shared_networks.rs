@@ -67,7 +67,8 @@ fn a_network_in_use_cannot_be_unshared_or_deleted() {
     }
     let closed = rejection(apply(&mut harness, "shop", NetworkSpec::default()));
     assert_eq!(closed, (ErrorCode::InUse, message.clone()));
-    let delete = |name: &str| Command::Delete { deployment: name.into(), volumes: false };
+    let delete =
+        |name: &str| Command::Delete { deployment: name.into(), volumes: false, purge: false };
     let deleted = harness.apply(delete("shop")).result.map(drop);
     assert_eq!(rejection(deleted), (ErrorCode::InUse, message));
     apply(&mut harness, "shop", shared_with(&["guest"])).unwrap();

@@ -260,7 +260,7 @@ fn a_target_keeps_its_place_and_its_repositories() {
     let moved = world.0.run(change(DataChange::StoreTarget(moved)));
     assert_eq!(moved.unwrap_err().code, ErrorCode::AlreadyExists);
     assert_eq!(world.0.run(remove.clone()).unwrap_err().detail("by"), Some("shop/db"));
-    world.local(Command::Delete { deployment: "shop".into(), volumes: false });
+    world.local(Command::Delete { deployment: "shop".into(), volumes: false, purge: false });
     world.local(remove);
     assert!(!live_content(world.state()).contains(&target("offsite").secret));
 }

@@ -59,7 +59,7 @@ impl World {
     }
 
     fn delete(&mut self, volumes: bool) {
-        self.local(Command::Delete { deployment: "shop".into(), volumes });
+        self.local(Command::Delete { deployment: "shop".into(), volumes, purge: false });
         let remove = Step::RemoveReplica { replica: "shop-db-0".into() };
         self.local(fixture::schedule(vec![remove, Step::Purge { deployment: "shop".into() }]));
     }

@@ -10,5 +10,6 @@ pub(crate) mod mounts;
 mod moves;
 mod new_code;
 mod ownership;
+mod retired_deployments;
 mod standbys;
 mod written_files;

@@ -95,7 +95,9 @@ fn deployments_share_a_path_until_one_of_them_is_deleted() {
     let mut harness = running("db:/srv/pg");
     apply(&mut harness, "store", "db:/srv/pg");
     assert_eq!(access(&harness, ("store", "db"), None, old_db(&harness)), Some(Shared));
-    harness.run(Command::Delete { deployment: "shop".into(), volumes: false }).unwrap();
+    harness
+        .run(Command::Delete { deployment: "shop".into(), volumes: false, purge: false })
+        .unwrap();
     assert_eq!(access(&harness, ("store", "db"), None, old_db(&harness)), Some(Wait));
 }
 

@@ -119,7 +119,7 @@ fn an_exhausted_pool_is_explained_and_a_purge_makes_room() {
         .into();
     assert_eq!(details, ["10.80.0.0/20", "/22", "0", "a/default: 1, b/default: 1, c/default: 1"]);
     assert_eq!(slot(&harness).generation.0, 0, "nothing was placed");
-    run(&mut harness, Command::Delete { deployment: "a".into(), volumes: false });
+    run(&mut harness, Command::Delete { deployment: "a".into(), volumes: false, purge: false });
     end(&mut harness, "a-web-0.g1", "n1");
     let steps = vec![
         Step::RemoveReplica { replica: "a-web-0".into() },
@@ -329,7 +329,7 @@ impl Choice {
                 let (scope, node) = (block.scope.clone(), block.node.clone());
                 fixture::schedule(vec![Step::ReleaseBlock { scope, node }])
             }
-            17 => Command::Delete { deployment, volumes: false },
+            17 => Command::Delete { deployment, volumes: false, purge: false },
             18 => {
                 let slots = state.replicas.values().filter(|slot| slot.deployment == deployment);
                 let mut steps: Vec<_> =

@@ -1,0 +1,102 @@
+//! Tells what a deletion with volumes does to each kind of data, for its question and its result.
+//!
+//! Tested by `tests/previews/retired_deployments.rs`.
+
+use jaco_endpoints::view::DeletedView;
+use jaco_model::access::Rights;
+use jaco_model::entity::{Role, VolumeCopy};
+use jaco_model::local_backup::LOCAL_TARGET;
+use jaco_model::retired_deployment::RetiredDeployment;
+use jaco_model::{DeploymentName, level, prose};
+use jaco_queries::repositories_of;
+use jaco_state::{State, host_of};
+use std::collections::BTreeSet;
+
+/// The whole state before and after the command that deletes a deployment with its volumes.
+#[derive(Clone, Copy, Debug)]
+pub struct Deletion<'a> {
+    pub name: &'a DeploymentName,
+    pub before: &'a State,
+    pub after: &'a State,
+}
+
+impl<'a> Deletion<'a> {
+    /// Completes the view of a deletion without `purge`.
+    pub fn describe_retirement(self, rights: &Rights, view: &mut DeletedView) {
+        let Deletion { name, before, .. } = self;
+        if before.feature_level() < level::RETIRED_DEPLOYMENTS {
+            let note = "The data is erased at once, because not all nodes are upgraded yet.";
+            return view.notes.push(note.to_owned());
+        }
+        if let Some(retired) = self.record() {
+            view.retired_until = Some(retired.expires_at.to_string());
+            view.restore_command =
+                Some(format!("jaco apply --name {name} --restore-from {LOCAL_TARGET}"));
+            if !rights.deploys_all() {
+                view.notes.push("Only a token with the scope deploy or admin can do that.".into());
+            }
+            if !retired.missing.is_empty() {
+                let missing = prose::list(&retired.missing);
+                view.notes.push(format!("It lacks {missing}, whose node was removed."));
+            }
+        }
+        self.describe_other_data(view);
+    }
+
+    fn record(self) -> Option<&'a RetiredDeployment> {
+        let incarnation = self.before.incarnation_of(self.name);
+        self.after.retired_deployments_of(self.name).find(|retired| {
+            let is_new = !self.before.retired_deployments.contains_key(&retired.key);
+            retired.is_kept() && (is_new || Some(retired.key.incarnation) == incarnation)
+        })
+    }
+
+    fn describe_other_data(self, view: &mut DeletedView) {
+        let Deletion { name, before, .. } = self;
+        let is_spare = |copy: &VolumeCopy| {
+            copy.group.deployment == *name
+                && !copy.is_directory()
+                && matches!(copy.role, Role::Retired | Role::Standby)
+        };
+        if before.volume_copies.values().any(|copy| is_spare(copy)) {
+            view.notes.push("Its retired copies and standbys are erased at once.".to_owned());
+        }
+        let own = before.volumes.values().filter(|volume| volume.deployment == *name);
+        for volume in own.filter(|volume| !volume.removing && !before.is_adopted(volume)) {
+            let host = host_of(before, &volume.node);
+            if let Some(path) = volume.written_path() {
+                view.notes.push(format!(
+                    "The changed file {path} moves to changed-files in the data directory of \
+                     {host}, and does not come back."
+                ));
+            } else if State::cannot_set_aside(volume) {
+                view.volumes_removed.retain(|removed| *removed != volume.name);
+                view.notes.push(format!(
+                    "The volume {} stays on {host} for the next apply, because the driver {} has \
+                     its files; --purge removes it.",
+                    volume.name, volume.driver
+                ));
+            }
+        }
+    }
+
+    /// Completes the view of a purge, with the nodes that erase and the backups that remain.
+    pub fn describe_purge(self, view: &mut DeletedView) {
+        let Deletion { name, before, after } = self;
+        let mut hosts = BTreeSet::from_iter(std::mem::take(&mut view.pending_hosts));
+        for retired in after.retired_deployments_of(name) {
+            hosts.extend(retired.pending.keys().map(|node| host_of(after, node)));
+            let volumes = retired.volumes.iter();
+            view.volumes_removed.extend(volumes.map(|own| retired.key.location_of(&own.name)));
+        }
+        for key in after.local_repositories.keys().filter(|key| key.deployment == *name) {
+            hosts.insert(host_of(after, &key.node));
+        }
+        view.pending_hosts = hosts.into_iter().collect();
+        for target in before.backup_targets.keys() {
+            if !repositories_of(before, target, name).is_empty() {
+                view.notes.push(format!("Its backups in the target {target} stay."));
+            }
+        }
+    }
+}
