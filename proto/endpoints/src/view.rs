@@ -16,6 +16,7 @@ mod advice;
 mod certificate;
 mod cluster;
 mod data_move;
+mod deletion;
 mod deploy;
 mod deployment;
 mod disk;
@@ -55,11 +56,12 @@ pub use cluster::{
 pub use data_move::{
     MovePlanView, MoveProgressView, MoveRequest, MoveView, MovedPartView, MovesRequest, OldCopyView,
 };
+pub use deletion::{DeletedView, DirectoryView};
 pub use deploy::{
-    AppliedView, ApplyRequest, DeletedView, DirectoryView, DocumentsRequest, PlanRequest,
-    PlannedProjectData, PreviewView, Progress, ResolveImage, RestartRequest, RestartedView,
-    RestoredReason, RollbackPreviewView, RollbackRequest, RollbackView, RolloutFailure,
-    ScaleRequest, ScaledService, ScaledView, ServiceProgress, SwitchRequest, SwitchedView,
+    AppliedView, ApplyRequest, DocumentsRequest, PlanRequest, PlannedProjectData, PreviewView,
+    Progress, ResolveImage, RestartRequest, RestartedView, RestoredReason, RollbackPreviewView,
+    RollbackRequest, RollbackView, RolloutFailure, ScaleRequest, ScaledService, ScaledView,
+    ServiceProgress, SwitchRequest, SwitchedView,
 };
 pub use deployment::{
     DeploymentState, DeploymentSummary, DeploymentView, DiffFile, DiffView, PlacementPolicy,
