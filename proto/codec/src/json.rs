@@ -77,5 +77,5 @@ impl_json!(
     entity::Volume,
     entity::VolumeCopy,
     local_backup::LocalRepository,
-    retired_deployment::RetiredDeployment,
+    jaco_model::retired_deployment::RetiredDeployment,
 );
