@@ -1,6 +1,6 @@
 //! The JSON of the values that the state stores or hashes.
 
-use jaco_model::{command, entity, local_backup};
+use jaco_model::{command, entity, local_backup, retired_deployment};
 
 /// A type whose encoder and decoder are compiled with this implementation, not with their callers.
 pub trait Json: Sized {
@@ -77,5 +77,5 @@ impl_json!(
     entity::Volume,
     entity::VolumeCopy,
     local_backup::LocalRepository,
-    jaco_model::retired_deployment::RetiredDeployment,
+    retired_deployment::RetiredDeployment,
 );

@@ -55,11 +55,9 @@ pub(crate) fn announcement(
 ) -> Vec<String> {
     let notice = |omission| format!("notice: local backups leave out {}", describe(omission));
     let mut lines = Vec::from_iter(left_out.iter().map(notice));
-    match backup.map(|backup| &backup.state) {
-        Some(DeployBackupState::Pending | DeployBackupState::Stored) => {
-            lines.push("The data is backed up before the new code starts".to_owned());
-        }
-        Some(_) | None => {}
+    let state = backup.map(|backup| &backup.state);
+    if matches!(state, Some(DeployBackupState::Pending | DeployBackupState::Stored)) {
+        lines.push("The data is backed up before the new code starts".to_owned());
     }
     lines
 }

@@ -11,7 +11,7 @@ use crate::output::standbys;
 use crate::output::{Table, data_age, key_values, short_image, short_time, show, state};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::CopyRole;
+use jaco_endpoints::view::{CopyRole, VolumeView};
 use jaco_endpoints::{ListDeployments, ListNetworks, ListReplicas, ListVolumes, ReplicasQuery};
 
 /// list deployments, replicas, routes, certificates and more
@@ -164,52 +164,52 @@ pub(crate) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             Some(_) | None => Some(data_age(globals, volume.data_as_of.as_ref()?)),
         })
         .optional("LAST_BACKUP", |volume| Some(data_age(globals, volume.last_backup.as_ref()?)))
-        .optional("NOTE", |volume| {
-            if let Some((source, time)) =
-                volume.restore_from.as_ref().zip(volume.expires_at.as_ref())
-            {
-                return Some(format!("{source}, expires {}", short_time(globals, time)));
-            }
-            if let Some(time) = &volume.expires_at {
-                return Some(format!("anonymous, expires {}", short_time(globals, time)));
-            }
-            if volume.lost {
-                return Some("node removed".to_owned());
-            }
-            if volume.left_by.is_some() {
-                return Some("anonymous".to_owned());
-            }
-            if let Some(node) = &volume.moving_to {
-                return Some(format!("moving to {node}"));
-            }
-            if let Some(node) = &volume.moving_from {
-                return Some(format!("moving from {node}"));
-            }
-            if volume.adopted {
-                return Some("adopted".to_owned());
-            }
-            if let Some(files) = &volume.unsaved {
-                return Some(format!("kept for {files} files"));
-            }
-            if volume.replaced_in_sync {
-                return Some("replaced, no commit lost".to_owned());
-            }
-            if volume.data_until.is_some() {
-                let earliest = data_age(globals, volume.data_as_of.as_ref()?);
-                return Some(format!("former standby, {earliest} or later"));
-            }
-            if volume.former_standby {
-                return Some("former standby, may be newer".to_owned());
-            }
-            if volume.role != CopyRole::Primary {
-                return None;
-            }
-            Some(format!("in Docker: {}", volume.location.as_ref()?))
-        })
+        .optional("NOTE", |volume| volume_note(globals, volume))
         .spare(spare)
         .whole("VOLUME");
     show(globals, &rows, || table.fit(globals.width()));
     Ok(())
+}
+
+fn volume_note(globals: &Globals, volume: &VolumeView) -> Option<String> {
+    if let Some((source, time)) = volume.restore_from.as_ref().zip(volume.expires_at.as_ref()) {
+        return Some(format!("{source}, expires {}", short_time(globals, time)));
+    }
+    if let Some(time) = &volume.expires_at {
+        return Some(format!("anonymous, expires {}", short_time(globals, time)));
+    }
+    if volume.lost {
+        return Some("node removed".to_owned());
+    }
+    if volume.left_by.is_some() {
+        return Some("anonymous".to_owned());
+    }
+    if let Some(node) = &volume.moving_to {
+        return Some(format!("moving to {node}"));
+    }
+    if let Some(node) = &volume.moving_from {
+        return Some(format!("moving from {node}"));
+    }
+    if volume.adopted {
+        return Some("adopted".to_owned());
+    }
+    if let Some(files) = &volume.unsaved {
+        return Some(format!("kept for {files} files"));
+    }
+    if volume.replaced_in_sync {
+        return Some("replaced, no commit lost".to_owned());
+    }
+    if volume.data_until.is_some() {
+        let earliest = data_age(globals, volume.data_as_of.as_ref()?);
+        return Some(format!("former standby, {earliest} or later"));
+    }
+    if volume.former_standby {
+        return Some("former standby, may be newer".to_owned());
+    }
+    if volume.role != CopyRole::Primary {
+        return None;
+    }
+    Some(format!("in Docker: {}", volume.location.as_ref()?))
 }
 
 fn networks(globals: &Globals, client: &Client) -> Outcome {
