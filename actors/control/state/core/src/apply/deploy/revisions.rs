@@ -111,7 +111,7 @@ fn next_deployment(
         data_changed_in: old.and_then(|old| old.data_changed_in),
         first_applied_at: old.and_then(|old| old.first_applied_at),
         incarnation,
-        backup_requests: deployment.iter().flat_map(|old| old.backup_requests.clone()).collect(),
+        backup_requests: old.map(|old| old.backup_requests.clone()).unwrap_or_default(),
         rejected_images: still_rejected(old, record),
         rolled_back_images: old.map(|old| old.rolled_back_images.clone()).unwrap_or_default(),
     }
