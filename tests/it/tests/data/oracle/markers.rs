@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jaco_it::{Node, list};
+use jaco_it::{Container, Node, list};
 use jaco_lab::until;
 
 /// No project mounts it. Under Compose too, each new container gets its own.
@@ -15,17 +15,29 @@ const RESOLVER_FILE: &str = "/etc/resolv.conf";
 pub(crate) struct Mount {
     pub(crate) service: String,
     pub(crate) target: String,
+    /// False for a file or directory of the host.
+    pub(crate) is_volume: bool,
     /// The file with its marker, on the host of the container.
-    file: PathBuf,
+    pub(crate) file: PathBuf,
 }
 
-/// Marks each writable mount of a deployment's containers on `node`, and returns them.
-pub(crate) fn write(node: &Node, deployment: &str, marker: &str) -> Result<Vec<Mount>> {
+/// A mount with the text that it must get back.
+pub(crate) struct Marker {
+    pub(crate) mount: Mount,
+    pub(crate) text: String,
+}
+
+/// Marks each writable mount of a deployment's containers on `node`. Each text names its mount, so
+/// that data which returns to another mount is noticed.
+pub(crate) fn write(node: &Node, deployment: &str, stage: &str) -> Result<Vec<Marker>> {
     let mounts = writable(node, deployment)?;
-    for Mount { file, .. } in &mounts {
-        fs::write(file, marker).with_context(|| file.display().to_string())?;
+    for Mount { service, target, file, .. } in &mounts {
+        let text = format!("{stage} at {deployment}/{service}:{target}");
+        fs::write(file, text).with_context(|| file.display().to_string())?;
     }
-    Ok(mounts)
+    // Mounts that share a source have the text of the last one.
+    let read_back = |mount: Mount| Ok(Marker { text: fs::read_to_string(&mount.file)?, mount });
+    mounts.into_iter().map(read_back).collect()
 }
 
 /// Returns the marker that a service has at the target of `mount`, once it runs on `node`.
@@ -42,11 +54,16 @@ pub(crate) fn read(
     Ok(fs::read_to_string(present.file)?)
 }
 
+/// Returns the containers of a deployment that run, or that a backup has paused.
+pub(crate) fn running(node: &Node, deployment: &str) -> Result<Vec<Container>> {
+    let mut containers = node.containers(deployment)?;
+    containers.retain(|container| ["running", "paused"].contains(&container.state.as_str()));
+    Ok(containers)
+}
+
 fn writable(node: &Node, deployment: &str) -> Result<Vec<Mount>> {
     let mut mounts = Vec::new();
-    for container in
-        node.containers(deployment)?.iter().filter(|container| container.state != "exited")
-    {
+    for container in running(node, deployment)? {
         let inspected = node.engine().inspect(&container.id)?;
         for mount in list(&inspected["Mounts"])?.iter().filter(|mount| mount["RW"] == true) {
             let text = |field: &str| mount[field].as_str().context(field.to_owned());
@@ -56,7 +73,8 @@ fn writable(node: &Node, deployment: &str) -> Result<Vec<Mount>> {
             if target == RESOLVER_FILE {
                 continue;
             }
-            mounts.push(Mount { service: container.service.clone(), target, file });
+            let is_volume = mount["Type"] == "volume";
+            mounts.push(Mount { service: container.service.clone(), target, is_volume, file });
         }
     }
     Ok(mounts)

@@ -1,20 +1,22 @@
-//! Generated projects keep each mount through a restore and the loss of their host, or JACO has named
-//! that mount beforehand.
+//! Generated projects keep each mount through a restore, the loss of their host, the undo of a deploy
+//! and a deletion, or JACO has named that mount beforehand.
 //!
 //! The oracle knows nothing of JACO's model. It writes a marker into each mount that the engine lists
-//! as writable, and looks for it afterwards. `PROJECTS` and `SEED` vary the test.
+//! as writable, and looks for it afterwards. `PROJECTS`, `SEED` and `STEPS` vary the test.
 
 mod markers;
 mod projects;
+mod undo;
 
-use std::env;
+use std::env::{self, VarError};
+use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use jaco_it::{Cluster, Node, Random, Run, now, with_cluster};
 use jaco_lab::until_true;
-use markers::Mount;
-use projects::Project;
+use markers::{Marker, Mount};
+use projects::{Project, Setting};
 use serde_json::json;
 
 /// The node with the files of the projects, which is lost; that of their standbys; and the client's.
@@ -36,14 +38,33 @@ struct Tally {
     silent_losses: Vec<String>,
 }
 
+impl Tally {
+    fn add(&mut self, other: Tally) {
+        self.n_back += other.n_back;
+        self.n_named += other.n_named;
+        self.silent_losses.extend(other.silent_losses);
+    }
+}
+
 #[test]
 fn each_marker_is_back_or_its_mount_was_named() -> Result<()> {
     let number = |name, default| env::var(name).map_or(Ok(default), |text| text.parse::<u64>());
     let first = number("SEED", 0)?;
-    let end = first + number("PROJECTS", PROJECTS_IN_CI)?;
+    let seeds = first..first + number("PROJECTS", PROJECTS_IN_CI)?;
+    match env::var("STEPS").as_deref() {
+        Ok("all") | Err(VarError::NotPresent) => {
+            try_restores_and_losses(seeds.clone())?;
+            undo::try_projects(seeds)
+        }
+        Ok("undo") => undo::try_projects(seeds),
+        _ => bail!("STEPS must be `all` or `undo`"),
+    }
+}
+
+fn try_restores_and_losses(all: Range<u64>) -> Result<()> {
     let mut tally = Tally::default();
-    for start in (first..end).step_by(usize::try_from(BATCH)?) {
-        let seeds = start..end.min(start + BATCH);
+    for start in all.clone().step_by(usize::try_from(BATCH)?) {
+        let seeds = start..all.end.min(start + BATCH);
         with_cluster("oracle", 3, 3, |c| try_projects(c, seeds.clone(), &mut tally))
             .with_context(|| format!("the seeds {seeds:?}"))?;
         println!(
@@ -56,7 +77,7 @@ fn each_marker_is_back_or_its_mount_was_named() -> Result<()> {
     Ok(())
 }
 
-fn try_projects(c: &mut Cluster, seeds: std::ops::Range<u64>, tally: &mut Tally) -> Result<()> {
+fn try_projects(c: &mut Cluster, seeds: Range<u64>, tally: &mut Tally) -> Result<()> {
     projects::import_images(c)?;
     let client = c.node(CLIENT);
     client.add_target("offsite", client)?;
@@ -64,7 +85,7 @@ fn try_projects(c: &mut Cluster, seeds: std::ops::Range<u64>, tally: &mut Tally)
     client.ok(&["node", "cordon", c.node(HEIR).name()])?;
     let mut projects = Vec::new();
     for seed in seeds {
-        projects.push(Project::deploy(c, seed, &mut Random::new(seed))?);
+        projects.push(Project::deploy(c, seed, Setting::Protected, &mut Random::new(seed))?);
     }
     client.ok(&["node", "uncordon", c.node(HEIR).name()])?;
 
@@ -82,24 +103,24 @@ fn try_projects(c: &mut Cluster, seeds: std::ops::Range<u64>, tally: &mut Tally)
     }
     c.lose(HOME)?;
     c.await_down(HOME, CLIENT)?;
-    for ((project, mounts), said) in projects.iter().zip(marked).zip(forecasts) {
+    for ((project, written), said) in projects.iter().zip(marked).zip(forecasts) {
         let promoted = c.node(CLIENT).jaco(&["--yes", "promote", &format!("{}/", project.name)])?;
         let said = said + &output(&promoted);
-        judge(c.node(HEIR), project, &mounts, "promoted", &said, tally)?;
+        judge(c.node(HEIR), project, &written, &said, tally)?;
     }
     Ok(())
 }
 
 fn try_restore(c: &Cluster, project: &Project, tally: &mut Tally) -> Result<()> {
     let (home, client) = (c.node(HOME), c.node(CLIENT));
-    let mounts = markers::write(home, &project.name, "saved")?;
+    let written = markers::write(home, &project.name, "saved")?;
     let all = format!("{}/", project.name);
     let mut said = output(&client.jaco(&["volume", "backup", &all])?);
     markers::write(home, &project.name, "damaged")?;
     // A refusal excuses no mount that it does not name.
     said += &output(&client.jaco(&["--yes", "volume", "restore", &all])?);
     said += &statements(client, project)?;
-    judge(home, project, &mounts, "saved", &said, tally)
+    judge(home, project, &written, &said, tally)
 }
 
 /// Waits until each standby of the project is newer than the markers, and returns what JACO says then.
@@ -136,14 +157,13 @@ fn output(run: &Run) -> String {
 fn judge(
     node: &Node,
     project: &Project,
-    mounts: &[Mount],
-    marker: &str,
+    written: &[Marker],
     said: &str,
     tally: &mut Tally,
 ) -> Result<()> {
     // The mounts share one wait, because a project that does not start lacks all of them.
     let began = now();
-    for mount in mounts {
+    for Marker { mount, text: marker } in written {
         let Mount { service, target, .. } = mount;
         let is_named =
             ["of", "in"].iter().any(|word| said.contains(&format!("{target} {word} {service}")));
@@ -151,7 +171,7 @@ fn judge(
         let time_left = TIMEOUT.saturating_sub(now().duration_since(began)?);
         let patience = if is_named { Duration::ZERO } else { time_left };
         let found = markers::read(node, &project.name, mount, patience);
-        if found.as_deref().is_ok_and(|found| found == marker) {
+        if found.as_deref().is_ok_and(|found| found == marker.as_str()) {
             tally.n_back += 1;
         } else if is_named {
             tally.n_named += 1;

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
-use jaco_it::{Cluster, Random, Stack};
+use anyhow::{Context, Result};
+use jaco_it::{Cluster, Node, Random, Run};
 use serde_json::{Value, json};
 
 use super::{CLIENT, HEIR, HOME};
@@ -11,6 +11,9 @@ use super::{CLIENT, HEIR, HOME};
 /// The same program with and without a `VOLUME`, each also under the name of a mirror.
 const IMAGES: [&str; 2] = ["plain", "with-volume"];
 const MIRROR: &str = "mirror/";
+
+/// Only [`Project::deploy_new_image`] uses the second.
+const VERSIONS: [&str; 2] = ["1", "2"];
 
 /// Names that look like a directory, like a file, and like either.
 const NAMES: [&str; 6] = ["data", "example.com", "app.db", "Caddyfile", "conf.d", "v1.2"];
@@ -20,19 +23,35 @@ const SERVICES: [&str; 3] = ["db", "web", "worker"];
 pub(crate) fn import_images(c: &Cluster) -> Result<()> {
     let files = [("probe".to_owned(), fs::read(c.probe())?)];
     for (image, volumes) in IMAGES.into_iter().zip([json!({}), json!({ "/image": {} })]) {
-        let config = json!({ "Entrypoint": ["/probe"], "Volumes": volumes });
-        let tag = format!("{image}:1");
-        c.lab().import_image_everywhere(&files, &config, &tag)?;
-        for node in c.nodes() {
-            node.host().run_docker(&["tag", &tag, &format!("{MIRROR}{tag}")])?;
+        for version in VERSIONS {
+            // The label gives each version a digest of its own.
+            let labels = json!({ "version": version });
+            let config = json!({ "Entrypoint": ["/probe"], "Volumes": volumes, "Labels": labels });
+            let tag = format!("{image}:{version}");
+            c.lab().import_image_everywhere(&files, &config, &tag)?;
+            for node in c.nodes() {
+                node.host().run_docker(&["tag", &tag, &format!("{MIRROR}{tag}")])?;
+            }
         }
     }
     Ok(())
 }
 
+/// The keys of a project, and the place of its compose file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Setting {
+    /// It has a standby and a target, and is applied from another host than that of its files.
+    Protected,
+    /// It has no key of JACO, and its directory has the files that it mounts.
+    Plain,
+    /// Like `Plain`, but those files are outside its directory.
+    PlainWithOutsideFiles,
+}
+
 /// A deployed project.
 pub(crate) struct Project {
     pub(crate) name: String,
+    setting: Setting,
     compose: Value,
     /// The sources that its services mount, which a later mount may share or lie in.
     sources: Vec<Source>,
@@ -49,14 +68,19 @@ enum Source {
 
 impl Project {
     /// Applies a new project, and then up to three edits and rollbacks.
-    pub(crate) fn deploy(c: &Cluster, seed: u64, random: &mut Random) -> Result<Project> {
-        let keys = json!({ "standby": "manual", "backup": { "to": "offsite" } });
-        let mut project = Project {
-            name: format!("p{seed:03}"),
-            compose: json!({ "x-jaco": keys, "services": {}, "volumes": {} }),
-            sources: Vec::new(),
-            history: Vec::new(),
-        };
+    pub(crate) fn deploy(
+        c: &Cluster,
+        seed: u64,
+        setting: Setting,
+        random: &mut Random,
+    ) -> Result<Project> {
+        let name = format!("p{seed:03}");
+        let mut compose = json!({ "name": name, "services": {}, "volumes": {} });
+        if setting == Setting::Protected {
+            compose["x-jaco"] = json!({ "standby": "manual", "backup": { "to": "offsite" } });
+        }
+        let mut project =
+            Project { name, setting, compose, sources: Vec::new(), history: Vec::new() };
         for service in &SERVICES[..2 + index(random, 2)] {
             project.compose["services"][service] = json!({
                 "image": format!("{}:1", pick(random, &IMAGES)),
@@ -69,11 +93,9 @@ impl Project {
                 project.add_mount(c, service, random)?;
             }
         }
-        let stack = Stack::new(&project.name, project.compose.clone())?;
-        let refusal = project.apply(c, &stack)?;
-        ensure!(refusal.is_none(), "{refusal:?}\n{}", project.describe());
+        project.apply(c, &[])?.exits(0).with_context(|| project.describe())?;
         for _ in 0..random.below(4) {
-            project.edit(c, &stack, random)?;
+            project.edit(c, random)?;
         }
         Ok(project)
     }
@@ -82,15 +104,35 @@ impl Project {
         format!("{}: {}", self.name, self.history.join("\n  then "))
     }
 
-    /// Returns the error if JACO refuses the file.
-    fn apply(&mut self, c: &Cluster, stack: &Stack) -> Result<Option<String>> {
-        stack.write(self.compose.clone())?;
-        self.history.push(self.compose["services"].to_string());
-        let applied = c.node(CLIENT).jaco(&["--yes", "apply", &stack.path()])?;
-        Ok(applied.exits(0).err().map(|error| error.to_string()))
+    /// Gives one service the next version of its image.
+    pub(crate) fn deploy_new_image(&mut self, c: &Cluster, random: &mut Random) -> Result<Run> {
+        let image = &mut self.compose["services"][pick(random, &SERVICES[..2])]["image"];
+        let (name, _) = image.as_str().and_then(|tag| tag.split_once(':')).context("no tag")?;
+        *image = json!(format!("{name}:{}", VERSIONS[1]));
+        self.apply(c, &[])?.exits(0)
     }
 
-    fn edit(&mut self, c: &Cluster, stack: &Stack, random: &mut Random) -> Result<()> {
+    /// Writes the compose file and applies it, without checking the exit code.
+    pub(crate) fn apply(&mut self, c: &Cluster, flags: &[&str]) -> Result<Run> {
+        let client = self.client(c);
+        let directory = match self.setting {
+            Setting::Plain => format!("/srv/{}", self.name),
+            Setting::Protected | Setting::PlainWithOutsideFiles => {
+                format!("/srv/checkouts/{}", self.name)
+            }
+        };
+        let on_machine = client.host().path(&directory);
+        fs::create_dir_all(&on_machine)?;
+        fs::write(on_machine.join("compose.yaml"), format!("{:#}\n", self.compose))?;
+        self.history.push(self.compose["services"].to_string());
+        client.jaco(&[&["--yes", "apply", directory.as_str()], flags].concat())
+    }
+
+    fn client<'a>(&self, c: &'a Cluster) -> &'a Node {
+        c.node(if self.setting == Setting::Protected { CLIENT } else { HOME })
+    }
+
+    fn edit(&mut self, c: &Cluster, random: &mut Random) -> Result<()> {
         let before = self.compose.clone();
         let service = pick(random, &SERVICES[..2]);
         let own = &mut self.compose["services"][service];
@@ -105,11 +147,11 @@ impl Project {
             4 => drop(own["volumes"].as_array_mut().and_then(Vec::pop)),
             _ => self.add_mount(c, service, random)?,
         }
-        if self.apply(c, stack)?.is_some() {
+        if self.apply(c, &[])?.code != Some(0) {
             self.history.push("a refusal".to_owned());
             self.compose = before;
         } else if random.below(3) == 0 && self.compose != before {
-            let rolled_back = c.node(CLIENT).jaco(&["--yes", "rollback", &self.name])?.exits(0);
+            let rolled_back = self.client(c).jaco(&["--yes", "rollback", &self.name])?.exits(0);
             self.history.push(format!("a rollback, with success: {}", rolled_back.is_ok()));
         }
         Ok(())
@@ -155,7 +197,8 @@ impl Project {
             }
             Source::File(path) => {
                 // Some files are a configuration that was installed on two hosts.
-                let hosts: &[usize] = if random.below(3) == 0 { &[HOME, HEIR] } else { &[HOME] };
+                let is_on_both = random.below(3) == 0 && self.setting == Setting::Protected;
+                let hosts: &[usize] = if is_on_both { &[HOME, HEIR] } else { &[HOME] };
                 for node in hosts {
                     let host = c.node(*node).host();
                     fs::create_dir_all(host.path(format!("/srv/{}", self.name)))?;
