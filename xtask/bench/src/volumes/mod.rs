@@ -7,9 +7,11 @@ mod frequent;
 mod ledgers;
 mod moves;
 mod restic;
+mod shop;
 mod sparse;
 mod standbys;
 mod testbed;
+mod undo;
 mod upgrade;
 
 use std::fs;
@@ -41,6 +43,8 @@ enum Part {
     Frequent,
     Move,
     Upgrade,
+    Undo,
+    UndoBudget,
     Site(Case),
     Sync(sync::Case),
 }
@@ -49,7 +53,7 @@ enum Part {
 #[derive(Debug)]
 struct Parts(Vec<Part>);
 
-const PARTS: [PartSpec<Part>; 23] = [
+const PARTS: [PartSpec<Part>; 25] = [
     (
         "ext4",
         Part::Ext4,
@@ -83,6 +87,8 @@ const PARTS: [PartSpec<Part>; 23] = [
          size of any agent.",
     ),
     ("upgrade", Part::Upgrade, upgrade::METHOD),
+    ("undo", Part::Undo, undo::METHOD),
+    ("undo-budget", Part::UndoBudget, undo::budget::METHOD),
     ("sites-wordpress", Part::Site(Case::Application(WordPress)), sites::METHOD),
     ("sites-gitea-postgres", Part::Site(Case::Application(GiteaWithPostgres)), sites::METHOD),
     ("sites-gitea-sqlite", Part::Site(Case::Application(GiteaWithSqlite)), sites::METHOD),
@@ -119,6 +125,8 @@ const PARTS: [PartSpec<Part>; 23] = [
     note = "moves a PostgreSQL beside rsync, and loses hosts with standbys.",
     note = "The part frequent has `backup.every` beside pgBackRest, and needs micromamba.",
     note = "The part upgrade takes PostgreSQL from 13 to 18, and needs micromamba.",
+    note = "The part undo has the backup before a deploy, and `rollback --restore-data`.",
+    note = "The part undo-budget fills the local backups, and needs 15 GB of disk.",
     note = "The part sites has projects with one standby for all data;",
     note = "it needs micromamba and 20 GB of disk, and CUTS=N sets its power cuts.",
     note = "Its parts for MediaWiki, MongoDB, Nextcloud and Immich cut no power;",
@@ -130,14 +138,15 @@ pub(crate) struct Volumes {
     /// use 10 GB instead of 1 GB; needs 35 GB of disk, and runs only the parts ext4 and xfs
     #[argh(switch)]
     large: bool,
-    /// try the parts frequent, upgrade, sites and sync with little data and two rounds
+    /// try the parts frequent, upgrade, undo, undo-budget, sites and sync with little data and
+    /// two rounds
     #[argh(switch)]
     quick: bool,
-    /// run only this part: ext4, xfs, sparse, frequent, move, upgrade, sites or sync; or one of
-    /// sites-wordpress, sites-gitea-postgres, sites-gitea-sqlite, sites-mediawiki, sites-mongodb,
-    /// sites-nextcloud, sites-nextcloud-large, sites-immich-unchecked, sites-immich, sites-files,
-    /// sites-apply, sites-mariadb, sync-patroni, sync-commits, sync-upgrade, sync-faults and
-    /// sync-stalls
+    /// run only this part: ext4, xfs, sparse, frequent, move, upgrade, undo, undo-budget, sites or
+    /// sync; or one of sites-wordpress, sites-gitea-postgres, sites-gitea-sqlite, sites-mediawiki,
+    /// sites-mongodb, sites-nextcloud, sites-nextcloud-large, sites-immich-unchecked, sites-immich,
+    /// sites-files, sites-apply, sites-mariadb, sync-patroni, sync-commits, sync-upgrade,
+    /// sync-faults and sync-stalls
     #[argh(option, from_str_fn(part))]
     part: Vec<Parts>,
     /// for the parts of sync: the size of the database
@@ -177,6 +186,7 @@ impl Volumes {
         );
         let selected = Vec::from_iter(self.part.into_iter().flat_map(|parts| parts.0));
         let scale = if self.quick { Scale::QUICK } else { Scale::FULL };
+        let undo_scale = if self.quick { undo::Scale::QUICK } else { undo::Scale::FULL };
         let jaco = given_or_release(self.jaco)?;
         let sync_options = sync::Options {
             binary: &jaco,
@@ -189,7 +199,10 @@ impl Volumes {
             &PARTS,
             &selected,
             |part, reporter| {
-                let has_own_size = matches!(part, Part::Sparse | Part::Site(_) | Part::Sync(_));
+                let has_own_size = matches!(
+                    part,
+                    Part::Sparse | Part::Undo | Part::UndoBudget | Part::Site(_) | Part::Sync(_)
+                );
                 reporter.suite = if has_own_size { "volumes" } else { suite };
                 match part {
                     Part::Ext4 => on_one_host(&jaco, |host| {
@@ -212,6 +225,8 @@ impl Volumes {
                     Part::Frequent => frequent::measure(&jaco, scale, reporter),
                     Part::Move => moves::measure(&jaco, reporter),
                     Part::Upgrade => upgrade::measure(&jaco, scale, reporter),
+                    Part::Undo => undo::measure(&jaco, undo_scale, reporter),
+                    Part::UndoBudget => undo::budget::measure(&jaco, undo_scale, reporter),
                     Part::Site(case) => sites::measure(&jaco, case, scale, reporter),
                     Part::Sync(case) => sync::measure(case, sync_options, reporter),
                 }

@@ -7,9 +7,10 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::data::upgrades::{Shop, TIMEOUT};
 use jaco_it::{Cluster, with_cluster_of};
 use jaco_lab::applications::StockPostgres::{V13, V18};
-use jaco_lab::ledger::{Commit, Entries, Writer};
+use jaco_lab::ledger::{Commit, Entries};
 use jaco_lab::{Host, ensure_tools, until_every};
 
+use super::shop::{SCHEMA, fill, start_writer};
 use super::standbys::Scale;
 use crate::measure::{median, peak_rss_mb, reset_peak, timed};
 use crate::{Figure, Goal, Reporter};
@@ -27,26 +28,7 @@ const PEER: &str = "pg_dumpall and psql";
 
 const ROUNDS_MAX: u32 = 3;
 
-/// With its indexes, a row takes about 380 bytes.
-const ROWS_PER_MEGABYTE: u64 = 2_650;
-
-const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
-
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The tables that a [`Writer`] needs, and the one that gives the database its size.
-const SCHEMA: &str = "
-    CREATE TABLE accounts AS SELECT 1 AS id;
-    CREATE TABLE entries (n bigint, account int);
-    CREATE TABLE articles (id bigint PRIMARY KEY, digest text UNIQUE, body text)";
-
-/// Opens a session in the service's container on the engine `$1`.
-const SESSION: &str = r#"
-export DOCKER_HOST="$1"
-id=$(docker ps --quiet --filter label=jaco.service=db --filter label=jaco.replica_id)
-[ -n "$id" ] || exec sleep 0.1
-exec docker exec --interactive "$id" psql -qtA --username=postgres --set=ON_ERROR_STOP=1 shop
-"#;
 
 /// Runs in the peer's container, which shares the network of the old server. `psql` goes on after
 /// the error about the first superuser.
@@ -93,23 +75,12 @@ pub(super) fn measure(binary: &Path, scale: Scale, reporter: &mut Reporter) -> R
     })
 }
 
-fn fill(c: &Cluster, shop: &Shop, megabytes: u64) -> Result<()> {
-    let body = "encode(sha512(int8send(id)), 'base64') || repeat('tea ', 30)";
-    let ids = format!("generate_series(1, {}) id", megabytes * ROWS_PER_MEGABYTE);
-    shop.sql(c, &format!("INSERT INTO articles SELECT id, md5(id::text), {body} FROM {ids}"))?;
-    // Parallel workers would need more shared memory than a container has.
-    shop.sql(c, "VACUUM (FREEZE, ANALYZE, PARALLEL 0)")?;
-    eprintln!("the database has {} MB", shop.sql(c, "SELECT pg_database_size('shop') / 1000000")?);
-    Ok(())
-}
-
 fn there_and_back(c: &Cluster, shop: &mut Shop) -> Result<Round> {
     let node = c.node(0);
     let daemon = node.process().pid().context("no daemon")?;
     let n_articles = shop.sql(c, "SELECT count(*) FROM articles")?;
     shop.sql(c, "TRUNCATE entries; CHECKPOINT")?;
-    let writer = Writer::through(SESSION, &[node.host().docker_host()], COMMIT_INTERVAL)?;
-    writer.await_more()?;
+    let writer = start_writer(node.host())?;
     reset_peak(daemon)?;
     shop.upgrade(c, V18)?;
     let daemon_mb = peak_rss_mb(daemon)?;
