@@ -70,7 +70,7 @@ fn store(world: &mut World, node: &NodeId, local: LocalBackup) {
         omissions: Vec::new(),
         is_erased: false,
     };
-    world.send(report(node, DataReport::LocalRepository(repository))).unwrap();
+    world.send(report(node, DataReport::LocalRepository(Box::new(repository)))).unwrap();
 }
 
 fn settle(world: &mut World) {

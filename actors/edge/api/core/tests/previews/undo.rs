@@ -39,7 +39,7 @@ fn deployed() -> World {
         omissions: Vec::new(),
         is_erased: false,
     };
-    world.send(report(&node, DataReport::LocalRepository(repository))).unwrap();
+    world.send(report(&node, DataReport::LocalRepository(Box::new(repository)))).unwrap();
     let stored = DataReport::DeployBackup { deployment: shop(), request, outcome };
     world.send(report(&node, stored)).unwrap();
     world.settle();
