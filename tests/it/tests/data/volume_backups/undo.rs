@@ -52,7 +52,7 @@ fn a_bad_migration_is_undone_and_so_is_its_restore() -> Result<()> {
         let before_restore = await_more(c)?;
         ensure!(stored(c)?.is_disjoint(&after_backup), "the migration has done no damage");
 
-        let output = manual.run(c, "reference/backups.md#Undo a bad migration", &[0])?;
+        let output = manual.run(c, "reference/backups.md#Go back to before a migration", &[0])?;
         ensure!(output.contains("Jobs that are skipped: migrate."), "{output}");
         ensure!(output.contains("To undo it: jaco promote shop/db --copy 0"), "{output}");
         let restored = acknowledged(c)?;
