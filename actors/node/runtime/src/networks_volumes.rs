@@ -152,12 +152,27 @@ impl Engine {
             Err(error) if is_not_found(&error) => return Ok(None),
             found => found.map_err(|error| fault("inspect volume", &error))?,
         };
+        self.has_container_with(name, false).await.map(Some)
+    }
+
+    /// Returns true if a container has the volume, whether it runs or not.
+    pub async fn is_volume_mounted(&self, name: &str) -> Result<bool, EngineFault> {
+        self.has_container_with(name, true).await
+    }
+
+    /// The keeper never counts.
+    async fn has_container_with(
+        &self,
+        volume: &str,
+        counts_stopped: bool,
+    ) -> Result<bool, EngineFault> {
         let options = ListContainersOptionsBuilder::new()
-            .filters(&HashMap::from([("volume", vec![name])]))
+            .all(counts_stopped)
+            .filters(&HashMap::from([("volume", vec![volume])]))
             .build();
         let users = self.query_client().list_containers(Some(options)).await;
         let users = users.map_err(|error| fault("list", &error))?;
-        Ok(Some(users.iter().any(|user| !user.labels.as_ref().is_some_and(is_keeper))))
+        Ok(users.iter().any(|user| !user.labels.as_ref().is_some_and(is_keeper)))
     }
 
     /// Lists the volumes that no JACO cluster has created.

@@ -15,7 +15,9 @@ use jaco_model::retired_deployment::{RetiredKey, RetiredReport, RetiredTask, Set
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_runtime::{Engine, FileSystem, VolumeLayout, VolumeTransfer};
 use jaco_state::State;
-use jaco_volumes_core::{RetiredWork, due_retired_work, next_eviction, removal_for_room};
+use jaco_volumes_core::{
+    RetiredWork, due_retired_work, is_short_of_space, next_eviction, removal_for_room,
+};
 use jaco_wire::agent::CopyAction;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -175,8 +177,10 @@ impl Node<'_> {
         }
         let cluster = cluster_id(self.state);
         for (name, source) in sources {
-            if self.engine.is_volume_in_use(&source).await.map_err(engine_fault)? == Some(true) {
-                let message = format!("a container still uses volume {source}");
+            // The engine refuses to remove the volume of a stopped container too, but would not notice
+            // the rename of its files.
+            if self.engine.is_volume_mounted(&source).await.map_err(engine_fault)? {
+                let message = format!("a container still has volume {source}");
                 return Err(Fault::new(ErrorCode::InUse, message));
             }
             let volume = SetAsideVolume { key: key.clone(), name, expires_at: retired.expires_at };
@@ -300,16 +304,24 @@ pub(crate) async fn make_room(volumes: &Volumes) -> bool {
 async fn evict(volumes: &Volumes, engine: &Engine) -> Result<bool, Fault> {
     let directory = engine.volumes_directory().await.map_err(engine_fault)?;
     let file_system = task::blocking(move || FileSystem::at(Path::new(&directory))).await;
-    if !file_system.is_ok_and(|file_system| disk_of(&file_system).is_under_pressure()) {
+    if !file_system.is_ok_and(|file_system| is_short_of_space(disk_of(&file_system))) {
         return Ok(false);
     }
-    let found = list(engine).await?;
+    let mut found = list(engine).await?;
     let me = volumes.cluster.me();
-    let Some(volume) = next_eviction(&volumes.state(), me.as_ref(), &found) else {
-        return Ok(false);
-    };
-    tracing::warn!(volume = volume.location(), "erasing a retired volume to make room");
-    lock(&volumes.evicted_deployments).insert(volume.key.clone());
-    engine.remove_volume(&volume.location()).await.map_err(engine_fault)?;
-    Ok(true)
+    let mut result = Ok(false);
+    // A volume that the engine refuses to remove must not keep the others from making room.
+    while let Some(volume) = next_eviction(&volumes.state(), me.as_ref(), &found).cloned() {
+        let location = volume.location();
+        lock(&volumes.evicted_deployments).insert(volume.key.clone());
+        match engine.remove_volume(&location).await {
+            Ok(()) => {
+                tracing::warn!(volume = location, "erased a retired volume to make room");
+                return Ok(true);
+            }
+            Err(fault) => result = Err(engine_fault(fault)),
+        }
+        found.retain(|other| *other != volume);
+    }
+    result
 }

@@ -67,7 +67,7 @@ pub use plan::{Work, is_backup, is_performed, next_work};
 pub use point_request::PointRequest;
 pub use promotion::{damaged_copy, promoted_standby, settle_for_promotion};
 pub use relay::{Beats, OpeningStep, WalEnd, has_wal_of_backup, opening_steps};
-pub use retired::{RetiredWork, due_retired_work, next_eviction};
+pub use retired::{RetiredWork, due_retired_work, is_short_of_space, next_eviction};
 pub use room::{Need, room_after, unfilled_moves};
 pub use scans::{Brake, ScanFacts, ScanScheduler, StreamState, StreamedScans, may_spare_server};
 pub use source::{Permission, may_list, may_pause, may_send};

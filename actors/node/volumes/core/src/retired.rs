@@ -4,12 +4,19 @@
 //!
 //! Tested by `tests/volumes/retired.rs`.
 
+use crate::local::Disk;
 use jaco_model::retired_deployment::{
     RetiredDeployment, RetiredKey, RetiredPhase, RetiredTask, SetAsideVolume,
 };
 use jaco_model::{NodeId, WallMs};
+use jaco_runtime_core::disk_headroom;
 use jaco_state::State;
 use std::collections::BTreeSet;
+
+/// The least free space, in percent of that at which the runtime reports disk pressure.
+const HEADROOM_MIN_PERCENT: u64 = 110;
+
+const INODES_MAX_PERCENT: u64 = 95;
 
 /// One piece of that work. None waits for another, so one that fails delays no other.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +52,15 @@ pub fn due_retired_work(
     let unwanted = found.iter().filter(|volume| is_unwanted(state, me, volume, now));
     work.extend(unwanted.cloned().map(RetiredWork::Remove));
     work
+}
+
+/// Returns true just before the runtime would report disk pressure. Local backups go much earlier, but
+/// retired volumes took no new space, and are the only copy of their data.
+pub fn is_short_of_space(disk: Disk) -> bool {
+    // A file system that reports no size is not full.
+    let lacks_bytes =
+        disk.used > 0 && disk_headroom(disk.used, disk.available) < HEADROOM_MIN_PERCENT;
+    lacks_bytes || disk.has_inodes_beyond(INODES_MAX_PERCENT)
 }
 
 /// Returns the volume that a node which is short of space erases next: the one that expires first.

@@ -77,7 +77,7 @@ impl Disk {
     }
 
     /// btrfs reports no inodes at all.
-    fn has_inodes_beyond(self, percent: u64) -> bool {
+    pub(crate) fn has_inodes_beyond(self, percent: u64) -> bool {
         let all = u128::from(self.used_inodes) + u128::from(self.available_inodes);
         u128::from(self.used_inodes) * 100 > all * u128::from(percent)
     }

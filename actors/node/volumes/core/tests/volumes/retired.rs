@@ -6,7 +6,7 @@ use jaco_model::retired_deployment::{
 };
 use jaco_model::{NodeId, WallMs};
 use jaco_state::State;
-use jaco_volumes_core::{RetiredWork, due_retired_work, next_eviction};
+use jaco_volumes_core::{Disk, RetiredWork, due_retired_work, is_short_of_space, next_eviction};
 use std::sync::Arc;
 
 fn me() -> NodeId {
@@ -64,4 +64,19 @@ fn a_full_disk_loses_first_what_expires_first_and_nothing_that_returns() {
     record(&mut state, &found[2], 200, Some(RetiredTask::Return));
     assert_eq!(next_eviction(&state, Some(&me()), &found), Some(&found[1]));
     assert_eq!(next_eviction(&state, Some(&me()), &found[2..]), None);
+}
+
+#[test]
+fn a_disk_is_short_of_space_only_just_before_disk_pressure() {
+    let disk = |used_gib: u64, available_gib: u64| Disk {
+        used: used_gib << 30,
+        available: available_gib << 30,
+        ..Disk::default()
+    };
+    assert!(!is_short_of_space(disk(82, 18)));
+    assert!(!is_short_of_space(disk(44, 6)));
+    assert!(is_short_of_space(disk(90, 10)));
+    assert!(!is_short_of_space(disk(980, 20)), "a large disk has room above 90 %");
+    assert!(!is_short_of_space(Disk::default()));
+    assert!(is_short_of_space(Disk { used_inodes: 96, available_inodes: 4, ..disk(1, 99) }));
 }
