@@ -242,7 +242,8 @@ impl Node<'_> {
     }
 
     async fn report(&self, key: RetiredKey, report: RetiredReport) -> Result<(), Fault> {
-        self.volumes.report(DataReport::Retired { key, report }).await
+        let retired_at = self.state.retired_deployments[&key].retired_at;
+        self.volumes.report(DataReport::Retired { key, retired_at, report }).await
     }
 }
 

@@ -284,6 +284,8 @@ pub enum DataReport {
     },
     Retired {
         key: RetiredKey,
+        /// That of the record. A deployment that is recovered and deleted again has the same key.
+        retired_at: WallMs,
         report: RetiredReport,
     },
 }

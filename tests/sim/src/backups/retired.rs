@@ -78,7 +78,8 @@ fn perform(
             (key, RetiredReport::Done { task, volumes })
         }
     };
-    Some(DataReport::Retired { key, report })
+    let retired_at = state.retired_deployments.get(&key)?.retired_at;
+    Some(DataReport::Retired { key, retired_at, report })
 }
 
 fn set_aside(engine: &mut Engine, retired: &RetiredDeployment, me: &NodeId) -> Outcome<()> {

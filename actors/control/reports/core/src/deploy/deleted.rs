@@ -5,7 +5,7 @@
 
 use crate::cluster::nodes::describe_work;
 use jaco_model::entity::{InstanceState, Role, RunState};
-use jaco_model::retired_deployment::{PendingTask, RetiredTask};
+use jaco_model::retired_deployment::{PendingTask, RetiredDeployment, RetiredTask};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
@@ -25,17 +25,22 @@ pub fn is_deleted(state: &State, name: &DeploymentName) -> bool {
 /// Returns the error of a node that is up, and keeps failing to set the volumes aside or to erase them.
 pub(crate) fn hindered_deletion(state: &State, name: &DeploymentName) -> Option<Fault> {
     let mut tasks = retired_tasks(state, name).filter(|(node, _)| state.can_act(node));
-    tasks.find_map(|(node, pending)| {
-        Some(state.hindered_retirement(name, node, pending.fault.as_ref()?))
-    })
+    tasks.find_map(|(node, pending)| state.hindered_retirement(name, node, pending))
 }
 
+/// Only a purge waits for the erasure of earlier deletions. It leaves nothing of the name.
 fn retired_tasks<'a>(
     state: &'a State,
     name: &'a DeploymentName,
 ) -> impl Iterator<Item = (&'a NodeId, &'a PendingTask)> {
+    let has_data = state.deleted_deployments.contains_key(name)
+        || state.retired_deployments_of(name).any(RetiredDeployment::is_kept);
     let tasks = state.retired_deployments_of(name).flat_map(|retired| &retired.pending);
-    tasks.filter(|(_, pending)| pending.task != RetiredTask::Return)
+    tasks.filter(move |(_, pending)| match pending.task {
+        RetiredTask::SetAside | RetiredTask::EraseUnmoved => true,
+        RetiredTask::Erase => !has_data,
+        RetiredTask::Return => false,
+    })
 }
 
 /// Returns the members from which a deletion removes containers, or `with_volumes` also volumes.

@@ -9,12 +9,13 @@ use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::{Command, DataReport, VolumeReport};
 use jaco_model::entity::NodeStatus;
 use jaco_model::retired_deployment::{
-    RETIRED_KEPT_MAX, RETIRED_KEPT_MIN, RetiredDeployment, RetiredReport, RetiredTask,
+    RETIRED_KEPT_MAX, RETIRED_KEPT_MIN, RetiredDeployment, RetiredPhase, RetiredReport, RetiredTask,
 };
 use jaco_model::{ErrorCode, Fault, Millis, NodeId};
 use jaco_queries::live_content;
 use jaco_reports::deletion_obstacle;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 const SITE: &str = "db: {image: 'postgres:15'}, files: {image: app, volumes: ['data:/data']}";
 const DATA: &str = "jaco_shop_data";
@@ -32,7 +33,8 @@ fn newest(world: &World) -> RetiredDeployment {
 }
 
 fn report(world: &mut World, retired: &RetiredDeployment, node: &NodeId, report: RetiredReport) {
-    let report = DataReport::Retired { key: retired.key.clone(), report };
+    let report =
+        DataReport::Retired { key: retired.key.clone(), retired_at: retired.retired_at, report };
     world.send(jaco_fixtures::data::report(node, report)).unwrap();
 }
 
@@ -168,8 +170,66 @@ fn the_scheduler_has_it_erased_and_then_drops_its_record() {
     assert_eq!(world.state.retired_objects().count(), 0);
     assert_eq!(select(&world, "@local", false).unwrap_err().code, ErrorCode::NotFound);
     finish_tasks(&mut world);
+    world.wait(RETIRED_KEPT_MIN);
+    world.settle();
+    assert!(world.state.retired_deployments.is_empty());
+}
+
+#[test]
+fn an_erased_record_awaits_the_repositories_of_a_node_that_is_down() {
+    let mut world = month_old();
+    retire(&mut world);
+    world.send(Command::Delete { deployment: shop(), volumes: true, purge: true }).unwrap();
+    finish_tasks(&mut world);
+    world.set_status("b", NodeStatus::Down);
+    world.pass_days(1);
+    assert_eq!(world.state.retired_deployments.len(), 1);
     world.pass_days(8);
     assert!(world.state.retired_deployments.is_empty());
+}
+
+#[test]
+fn a_late_report_about_the_first_deletion_releases_no_volume_of_the_second() {
+    let mut world = month_old();
+    retire(&mut world);
+    let first = newest(&world);
+    recover(&mut world, "@local", SITE);
+    finish_tasks(&mut world);
+    world.wait(Millis::secs(1));
+    world.delete(true);
+    let node = NodeId::new("a");
+    let done =
+        RetiredReport::Done { task: RetiredTask::SetAside, volumes: [DATA.to_owned()].into() };
+    report(&mut world, &first, &node, done);
+    assert!(world.state.awaits_set_aside(DATA, &node));
+}
+
+#[test]
+fn a_volume_that_is_older_than_its_deployment_stays_for_its_own_age() {
+    let mut world = month_old();
+    world.delete(false);
+    // A deletion at level 9 leaves the volume without such a record.
+    world.state.deleted_deployments.clear();
+    world.apply(&world.compile(SITE));
+    retire(&mut world);
+    let retired = newest(&world);
+    assert_eq!(retired.expires_at, retired.retired_at.after(RETIRED_KEPT_MAX));
+}
+
+#[test]
+fn a_deletion_does_not_wait_for_the_erasure_of_an_earlier_one() {
+    let mut world = month_old();
+    retire(&mut world);
+    let first = newest(&world).key;
+    world.apply(&world.compile(SITE));
+    retire(&mut world);
+    let earlier = Arc::make_mut(world.state.retired_deployments.get_mut(&first).unwrap());
+    earlier.phase = RetiredPhase::Erased;
+    earlier.pending.insert("a".into(), RetiredTask::Erase.into());
+    assert_eq!(deletion_obstacle(&world.state, &shop()), None);
+
+    world.send(Command::Delete { deployment: shop(), volumes: true, purge: true }).unwrap();
+    assert!(deletion_obstacle(&world.state, &shop()).is_some());
 }
 
 #[test]

@@ -52,7 +52,9 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
         DataReport::DeployBackup { deployment, request, outcome } => {
             new_code::on_report(tx, node, deployment, *request, outcome);
         }
-        DataReport::Retired { key, report } => retirement::on_report(tx, node, key, report),
+        DataReport::Retired { key, retired_at, report } => {
+            retirement::on_report(tx, node, key, *retired_at, report);
+        }
         DataReport::Standby { id, step } => standbys::on_report(tx, node, *id, step)?,
         DataReport::Halted { group, is_halted } => {
             standbys::record_halt(tx, node, group, *is_halted);

@@ -19,6 +19,10 @@ use jaco_model::retired_deployment::{
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, WallMs, level, name};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The time in which a node that is up reports the local repositories of an erased deployment. It is
+/// short, because a pipeline that deletes a preview each minute leaves a record each time.
+const ERASED_KEPT: Millis = Millis::secs(3_600);
+
 /// Retires the data of a deployment, or the remains of one, before anything of it is removed.
 pub(super) fn begin(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
     let state = &*tx.state;
@@ -28,13 +32,15 @@ pub(super) fn begin(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault>
     check_no_orphaned_standby(state, name)?;
     let incarnation = state.incarnation_of(name).unwrap_or(Incarnation(tx.unique_number()));
     let key = RetiredKey { deployment: name.clone(), incarnation };
-    let mut retired = RetiredDeployment::new(key, tx.now, tx.now.after(time_kept(tx, name)));
+    let volumes = named_volumes(state, name);
+    let expires_at = tx.now.after(time_kept(tx, name, &volumes));
+    let mut retired = RetiredDeployment::new(key, tx.now, expires_at);
     if let Some(remains) = remains(state, name, tx.now) {
         retired.services = remains.retired;
         retired.database_images = remains.database_images;
         retired.has_outside_data = remains.has_outside_data;
     }
-    retired.volumes = named_volumes(state, name);
+    retired.volumes = volumes;
     retired.volumes.extend(restored_anonymous_volumes(state, name));
     let objects = state.objects.values().filter(|own| own.key.deployment.as_ref() == Some(name));
     retired.objects = objects.map(|object| Object::clone(object)).collect();
@@ -65,11 +71,13 @@ fn check_no_orphaned_standby(state: &State, name: &DeploymentName) -> Result<(),
 }
 
 /// Returns the age of the data, within the limits. An incarnation has the time at which it began, and
-/// outlasts both a deletion without volumes and a recovery. Data without one counts as old.
-fn time_kept(tx: &Tx<'_>, name: &DeploymentName) -> Millis {
+/// outlasts both a deletion without volumes and a recovery. Data without one counts as old. A volume
+/// can be older still, if an earlier release or a deployment of another name has left it.
+fn time_kept(tx: &Tx<'_>, name: &DeploymentName, volumes: &[RetiredVolume]) -> Millis {
     let incarnation = tx.state.incarnation_of(name).unwrap_or_default();
-    let began_at = Tx::time_of_number(incarnation.0);
-    let began_at = tx.state.first_applied_at(name).map_or(began_at, |first| first.min(began_at));
+    let records = volumes.iter().filter_map(|volume| volume.record.as_ref());
+    let times = records.map(|record| record.created_at).chain(tx.state.first_applied_at(name));
+    let began_at = times.fold(Tx::time_of_number(incarnation.0), WallMs::min);
     Millis(tx.now.0.saturating_sub(began_at.0).clamp(RETIRED_KEPT_MIN.0, RETIRED_KEPT_MAX.0))
 }
 
@@ -184,8 +192,14 @@ pub(in crate::apply) fn expire(tx: &mut Tx<'_>, key: &RetiredKey) -> Result<(), 
     let record = tx.state.retired_deployments.get(key).cloned();
     let due = record.filter(|retired| retired.due_at().is_some_and(|due| due <= tx.now));
     let retired = due.ok_or_else(|| stale(format!("retired deployment {} stays", key.id())))?;
+    // By then, a node that is away has expired its local backups by its own clock.
+    let backups_end = retired.retired_at.after(LOCAL_KEPT);
+    let is_node_away = tx.state.nodes.keys().any(|node| !tx.state.is_alive(node));
     if retired.is_kept() {
         erase(tx, &retired);
+    } else if is_node_away && tx.now < backups_end {
+        let expires_at = backups_end;
+        tx.state.put(RetiredDeployment { expires_at, ..RetiredDeployment::clone(&retired) });
     } else {
         tx.state.take::<RetiredDeployment>(key);
     }
@@ -202,8 +216,7 @@ fn erase(tx: &mut Tx<'_>, retired: &RetiredDeployment) {
     }
     let mut volumes = retired.volumes.clone();
     volumes.iter_mut().for_each(|volume| volume.is_erasing = true);
-    // By then, a node that has been away has expired its local backups by its own clock.
-    let empty = RetiredDeployment::new(key.clone(), retired.retired_at, tx.now.after(LOCAL_KEPT));
+    let empty = RetiredDeployment::new(key.clone(), retired.retired_at, tx.now.after(ERASED_KEPT));
     tx.state.put(RetiredDeployment { phase: RetiredPhase::Erased, volumes, pending, ..empty });
     erase_repositories(tx.state, |own| {
         own.deployment == key.deployment && own.incarnation == key.incarnation
@@ -244,14 +257,16 @@ pub(in crate::apply) fn remove_objects(state: &mut State, is_lost: impl Fn(&Obje
     }
 }
 
-/// Ignores the report of a task that another has replaced.
+/// Ignores the report of a task that another has replaced, and one about an earlier deletion.
 pub(in crate::apply) fn on_report(
     tx: &mut Tx<'_>,
     node: &NodeId,
     key: &RetiredKey,
+    retired_at: WallMs,
     report: &RetiredReport,
 ) {
-    let Some(record) = tx.state.retired_deployments.get(key) else { return };
+    let record = tx.state.retired_deployments.get(key);
+    let Some(record) = record.filter(|retired| retired.retired_at == retired_at) else { return };
     let mut retired = RetiredDeployment::clone(record);
     let current_task = retired.task_of(node);
     match report {

@@ -7,7 +7,7 @@
 
 use crate::{DeletedDeployment, State, being_deleted, host_of};
 use jaco_model::entity::{CopyKey, Object, Role, Volume};
-use jaco_model::local_backup::RepositoryKey;
+use jaco_model::local_backup::{Incarnation, RepositoryKey};
 use jaco_model::retired_deployment::{
     PendingTask, RetiredChoice, RetiredDeployment, RetiredKey, RetiredPhase, RetiredTask,
     RetiredVolume,
@@ -21,9 +21,9 @@ impl State {
         &'a self,
         name: &DeploymentName,
     ) -> impl Iterator<Item = &'a RetiredDeployment> + use<'a> {
-        let name = name.clone();
-        let all = self.retired_deployments.values().map(|retired| &**retired);
-        all.filter(move |retired| retired.key.deployment == name)
+        let key =
+            |number| RetiredKey { deployment: name.clone(), incarnation: Incarnation(number) };
+        self.retired_deployments.range(key(0)..=key(u64::MAX)).map(|(_, retired)| &**retired)
     }
 
     /// Returns the record of the deletion with which a local repository ends.
@@ -174,10 +174,9 @@ impl State {
             return Err(fault.with_host(host).with("hint", hint));
         }
         match self.task_before_start(name, node) {
-            Some(PendingTask { fault: Some(cause), .. }) => {
-                Err(self.hindered_retirement(name, node, cause))
-            }
-            Some(_) => Err(being_deleted(name)),
+            Some(pending) => Err(self
+                .hindered_retirement(name, node, pending)
+                .unwrap_or_else(|| being_deleted(name))),
             None => Ok(()),
         }
     }
@@ -187,18 +186,19 @@ impl State {
         &self,
         name: &DeploymentName,
         node: &NodeId,
-        cause: &Fault,
-    ) -> Fault {
+        pending: &PendingTask,
+    ) -> Option<Fault> {
+        let cause = pending.fault.as_ref()?;
         let host = host_of(self, node);
         let message = format!(
             "{name} is deleted, but {host} cannot set its volumes aside or remove them: {}",
             cause.message
         );
-        let hint = format!(
-            "the data stays where it is, and {host} keeps trying; `jaco delete {name} --purge` \
-             erases it, which needs no space"
-        );
-        Fault::new(ErrorCode::InUse, message).with_host(host).with("hint", hint)
+        let mut hint = format!("the data stays where it is, and {host} keeps trying");
+        if pending.task == RetiredTask::SetAside {
+            hint += &format!("; `jaco delete {name} --purge` erases it, which needs no space");
+        }
+        Some(Fault::new(ErrorCode::InUse, message).with_host(host).with("hint", hint))
     }
 
     fn check_volume_free(
@@ -217,14 +217,21 @@ impl State {
         if is_being_removed {
             return Err(being_deleted(name));
         }
-        let (node, option) = match (other, original) {
-            (Some(other), _) => (&other.node, ""),
-            (None, Some(_)) => (&volume.node, " --copy 0"),
+        let (node, holder, option) = match (other, original) {
+            (Some(other), _) => (&other.node, "other data", ""),
+            (None, Some(copy)) if copy.role == Role::Diverged => {
+                (&volume.node, "a diverged copy, which may have writes of its own,", " --copy 0")
+            }
+            (None, Some(_)) => (&volume.node, "an earlier copy", " --copy 0"),
             (None, None) => return Ok(()),
         };
         let host = host_of(self, node);
-        let message = format!("other data has the name of the volume {} on {host}", volume.name);
-        let hint = format!("`jaco volume rm {} --node {host}{option}` erases that", volume.name);
+        let plain = &volume.name;
+        let message = format!("{holder} has the name of the volume {plain} on {host}");
+        let hint = format!(
+            "save what you need from the Docker volume {plain} there; then `jaco volume rm {plain} \
+             --node {host}{option}` erases it, and leaves the retired data"
+        );
         Err(Fault::new(ErrorCode::AlreadyExists, message).with_host(host).with("hint", hint))
     }
 }
