@@ -4,7 +4,7 @@
 
 use jaco_endpoints::view::DeletedView;
 use jaco_model::access::Rights;
-use jaco_model::entity::{Role, VolumeCopy};
+use jaco_model::entity::{Node, Role, VolumeCopy};
 use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::retired_deployment::RetiredDeployment;
 use jaco_model::{DeploymentName, level, prose};
@@ -39,7 +39,9 @@ impl<'a> Deletion<'a> {
                 let missing = prose::list(&retired.missing);
                 view.notes.push(format!("It lacks {missing}, whose node was removed."));
             }
+            self.describe_full_nodes(retired, view);
         }
+        self.describe_copies(view);
         self.describe_other_data(view);
     }
 
@@ -51,16 +53,46 @@ impl<'a> Deletion<'a> {
         })
     }
 
+    fn describe_full_nodes(self, retired: &RetiredDeployment, view: &mut DeletedView) {
+        for node in retired.nodes().into_iter().filter_map(|id| self.before.nodes.get(id)) {
+            if node.has_condition(Node::DISK_PRESSURE) {
+                view.notes.push(format!(
+                    "{} is short of space now, so it may erase its part of the data at once.",
+                    node.name
+                ));
+            }
+        }
+    }
+
+    /// Names each retired copy, because one from a restore or an undo has writes that the primary lacks.
+    fn describe_copies(self, view: &mut DeletedView) {
+        let Deletion { name, before, .. } = self;
+        let all = before.volume_copies.values().map(|copy| &**copy);
+        let own: Vec<&VolumeCopy> =
+            all.filter(|copy| copy.group.deployment == *name && !copy.is_directory()).collect();
+        for copy in &own {
+            let (volume, number) = (&copy.key.name, copy.key.number);
+            let host = host_of(before, &copy.key.node);
+            let has_primary = before.primary_copy(volume, &copy.key.node).is_some();
+            if copy.role == Role::Retired && !before.is_adopted_original(copy) {
+                view.notes.push(format!(
+                    "The retired copy {number} of {volume} on {host}, with the data of {}, is \
+                     erased at once and does not come back.",
+                    copy.data_as_of
+                ));
+            } else if copy.role == Role::Diverged && number == 0 && has_primary {
+                view.notes.push(format!(
+                    "{volume} can come back only once its diverged copy 0 on {host} is removed."
+                ));
+            }
+        }
+        if own.iter().any(|copy| copy.role == Role::Standby) {
+            view.notes.push("Its standbys are erased at once.".to_owned());
+        }
+    }
+
     fn describe_other_data(self, view: &mut DeletedView) {
         let Deletion { name, before, .. } = self;
-        let is_spare = |copy: &VolumeCopy| {
-            copy.group.deployment == *name
-                && !copy.is_directory()
-                && matches!(copy.role, Role::Retired | Role::Standby)
-        };
-        if before.volume_copies.values().any(|copy| is_spare(copy)) {
-            view.notes.push("Its retired copies and standbys are erased at once.".to_owned());
-        }
         let own = before.volumes.values().filter(|volume| volume.deployment == *name);
         for volume in own.filter(|volume| !volume.removing && !before.is_adopted(volume)) {
             let host = host_of(before, &volume.node);

@@ -7,7 +7,7 @@ use jaco_api_core::{Options, Requester};
 use jaco_endpoints::view::DeletedView;
 use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::{Command, DataReport, VolumeReport};
-use jaco_model::entity::NodeStatus;
+use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::retired_deployment::{
     RETIRED_KEPT_MAX, RETIRED_KEPT_MIN, RetiredDeployment, RetiredPhase, RetiredReport, RetiredTask,
 };
@@ -261,4 +261,22 @@ fn the_deletion_says_until_when_and_who_can_take_it_back() {
     let confined = Requester { rights, ..Requester::local() };
     let refusal = Recovery::select(&world.state, &confined, &shop(), "@local", false).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::Forbidden);
+}
+
+#[test]
+fn the_deletion_names_a_node_that_is_short_of_space() {
+    let mut world = month_old();
+    for name in ["a", "b"] {
+        let node = Arc::make_mut(world.state.nodes.get_mut(&NodeId::new(name)).unwrap());
+        node.facts.conditions.push(Node::DISK_PRESSURE.to_owned());
+    }
+    let before = world.state.clone();
+    world.send(Command::Delete { deployment: shop(), volumes: true, purge: false }).unwrap();
+    let mut view = DeletedView::default();
+    Deletion { name: &shop(), before: &before, after: &world.state }
+        .describe_retirement(&Requester::local().rights, &mut view);
+    assert_eq!(
+        view.notes,
+        ["a is short of space now, so it may erase its part of the data at once."]
+    );
 }

@@ -67,7 +67,7 @@ impl State {
         if self.unsaved_files_of(copy).is_some() || self.is_being_promoted(&copy.key) {
             return None;
         }
-        if self.is_retired_by_undo(copy) {
+        if copy.is_retired_by_undo {
             // Its user was told of the seven days, so it waits for no backup.
             let is_free = copy.is_marked
                 && !self.is_adopted_original(copy)
@@ -108,7 +108,7 @@ impl State {
 
     /// Returns true for the original of a volume that was created outside JACO. Without a record
     /// of the volume, any with a name of its own may be one.
-    pub(crate) fn is_adopted_original(&self, copy: &VolumeCopy) -> bool {
+    pub fn is_adopted_original(&self, copy: &VolumeCopy) -> bool {
         let (CopyKey { name, number: 0, .. }, PartKind::Volume(key)) = (&copy.key, &copy.part.kind)
         else {
             return false;
