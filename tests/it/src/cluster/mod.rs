@@ -3,6 +3,7 @@
 mod absence;
 pub(crate) mod api_writers;
 pub(crate) mod builder;
+pub mod clocks;
 pub(crate) mod kill_cluster;
 pub(crate) mod kill_node;
 pub(crate) mod node;

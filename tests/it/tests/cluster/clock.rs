@@ -1,14 +1,12 @@
 //! Cluster time stays correct when the leader's clock is off by an hour or by ten years.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{ALL, Cluster, Run, Stack, jaco_binary, pause, resident, unix_ms, with_cluster};
-use jaco_lab::Program;
+use jaco_it::cluster::clocks::Clocks;
+use jaco_it::{ALL, Cluster, Run, Stack, pause, resident, unix_ms, with_cluster};
 use serde_json::json;
 
 /// Clock offsets in seconds: an hour and ten years, ahead and behind.
@@ -16,65 +14,6 @@ const OFFSETS: [i64; 4] = [3_600, -3_600, 315_360_000, -315_360_000];
 
 /// Tolerance in seconds, generous for a busy machine.
 const TOLERANCE: i64 = 60;
-
-/// Per-daemon wall clocks. Lab hosts share one clock, so each daemon preloads libfaketime, which
-/// reads its offset from a file.
-struct Clocks {
-    directory: tempfile::TempDir,
-}
-
-impl Clocks {
-    /// Restarts all daemons under libfaketime with an offset of zero.
-    fn install(c: &mut Cluster) -> Result<Clocks> {
-        let library = Program::fetch("faketime", "faketime")?.plug_ins("faketime");
-        let clocks = Clocks { directory: tempfile::tempdir()? };
-        let program = clocks.under_libfaketime(&library.join("libfaketime.so.1"))?;
-        for node in ALL {
-            clocks.set(node, 0)?;
-            let file = clocks.file(node);
-            let daemon = c.node_mut(node).daemon();
-            daemon.set_binary(&program);
-            daemon.set_env("FAKETIME_TIMESTAMP_FILE", text(&file)?);
-            daemon.set_env("FAKETIME_CACHE_DURATION", "1");
-            daemon.set_env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-            daemon.stop()?;
-        }
-        ALL.iter().try_for_each(|node| c.node_mut(*node).daemon().start_again())?;
-        c.healthy(&ALL)?;
-        Ok(clocks)
-    }
-
-    /// Returns a script that runs `jaco` with the library. The library must not be loaded while the
-    /// lab's command is still root, because it would share its state with root alone.
-    fn under_libfaketime(&self, library: &Path) -> Result<PathBuf> {
-        // The daemons' user may be unable to read the directory of the sources.
-        let directory = self.directory.path();
-        fs::copy(library, directory.join("faketime.so"))?;
-        fs::copy(jaco_binary()?, directory.join("jaco"))?;
-        let (script, at) = (directory.join("start"), text(directory)?);
-        fs::write(
-            &script,
-            format!("#!/bin/sh\nLD_PRELOAD={at}/faketime.so exec {at}/jaco \"$@\"\n"),
-        )?;
-        fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
-        Ok(script)
-    }
-
-    fn file(&self, node: usize) -> PathBuf {
-        self.directory.path().join(node.to_string())
-    }
-
-    fn set(&self, node: usize, seconds: i64) -> Result<()> {
-        // Replace atomically, because a daemon may read the file at any time.
-        let new = self.directory.path().join("new");
-        fs::write(&new, format!("{seconds:+}\n"))?;
-        fs::rename(&new, self.file(node)).context("set a clock")
-    }
-}
-
-fn text(path: &Path) -> Result<&str> {
-    path.to_str().context("the path is not UTF-8")
-}
 
 /// Returns the offset of cluster time in seconds, derived from the expiry of a one-hour token.
 fn ahead(c: &Cluster, node: usize) -> Result<i64> {
