@@ -3,6 +3,7 @@
 mod cp;
 mod database;
 mod deletions;
+mod local_backups;
 mod major_version;
 mod mounted_files;
 mod moves;

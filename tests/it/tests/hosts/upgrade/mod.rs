@@ -5,6 +5,7 @@ mod all_at_once;
 mod channel;
 mod jobs_and_backups;
 mod kept;
+mod retired_copies;
 mod trial;
 
 use std::collections::BTreeSet;
