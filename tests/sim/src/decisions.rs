@@ -15,6 +15,7 @@ use jaco_model::catalog::Catalog;
 use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::ImagePin;
+use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, WallMs, level};
 use jaco_state::State;
 use std::sync::Arc;
@@ -41,18 +42,24 @@ pub(crate) fn decide_command(
 }
 
 /// The spec of `wish` stands for compiled documents.
-fn decide_apply(world: &World, facts: Facts, wish: ApplyDeployment) -> Result<Command, Fault> {
+fn decide_apply(world: &World, mut facts: Facts, wish: ApplyDeployment) -> Result<Command, Fault> {
+    let mut options = Options { expected_revision: wish.expected_revision, ..Options::default() };
+    let recovers = wish.recovers;
+    if let Some(choice) = recovers {
+        facts.state = Arc::new(facts.state.with_recovered(&wish.spec.name, choice)?);
+        options.restore_from = Some(LOCAL_TARGET.to_owned());
+    }
     let request = Request {
         requester: Requester::local(),
         compiled: Compiled::new(wish.spec, wish.documents),
         project: Arc::default(),
-        options: Options { expected_revision: wish.expected_revision, ..Options::default() },
+        options,
     };
     let decision = gather(world, facts, |facts| decide(&request, facts))?;
     decision.objections.check()?;
     let has_backups = world.plan.level >= level::LOCAL_BACKUPS;
     let no_backup = has_backups && (wish.no_backup || !takes_all_local_backups(world));
-    Ok(Command::Apply(Box::new(ApplyDeployment { no_backup, ..decision.command })))
+    Ok(Command::Apply(Box::new(ApplyDeployment { no_backup, recovers, ..decision.command })))
 }
 
 pub(crate) fn decide_rollback(

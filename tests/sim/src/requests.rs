@@ -31,6 +31,8 @@ pub(crate) enum Owner {
     Operator,
     /// The operator of `data_moves.rs`, `backups`, `moves`, `standbys` or `undos`.
     DataMover,
+    /// The operator of `undos/deletions`.
+    Deleter,
     /// The work on volumes with this number, in the host's daemon.
     Volumes(HostId, u64),
     /// The report about a backup of the cluster, in the host's daemon.
@@ -356,6 +358,7 @@ fn command_ends(world: &mut World, request: Request, answer: Result<Reply, Fault
         Owner::Operator
         | Owner::Rekey
         | Owner::DataMover
+        | Owner::Deleter
         | Owner::Volumes(..)
         | Owner::ClusterBackup(_)
         | Owner::LocalBackups(_)

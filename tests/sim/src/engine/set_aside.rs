@@ -18,6 +18,10 @@ impl Engine {
         self.set_aside.iter().map(|own| own.volume.clone()).collect()
     }
 
+    pub(crate) fn set_aside_files(&self) -> impl Iterator<Item = &Disk> {
+        self.set_aside.iter().map(|own| &own.files)
+    }
+
     /// Moves the files of `source` aside, and removes it. Fails while a container has it.
     pub(crate) fn move_aside(&mut self, source: &str, volume: SetAsideVolume) -> Outcome<()> {
         let labels = self.volumes.get(source).cloned();

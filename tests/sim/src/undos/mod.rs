@@ -6,11 +6,13 @@
 //! programs  the writes and the ends of its containers
 //! operator  the commands of a user
 //! ambush    faults that are aimed at a backup or an undo
+//! deletions a second deployment that is deleted and recovered, with invariant 379
 //! oracle    invariants 373 to 377
 //! ```
 
 mod ambush;
 mod blog;
+mod deletions;
 mod operator;
 mod oracle;
 mod programs;
@@ -26,6 +28,7 @@ use crate::random::Random;
 use crate::world::World;
 use ambush::Ambushes;
 use blog::{Blog, Version};
+use deletions::Deletions;
 use jaco_model::command::Command;
 use jaco_model::entity::{DataOperation, DataPhase, DataWork, RevisionStatus};
 use jaco_model::new_code::{DeployBackup, NoBackup};
@@ -53,6 +56,8 @@ pub(crate) struct Undos {
     writes: Vec<Write>,
     operator: Operator,
     ambushes: Ambushes,
+    /// Every second seed has them.
+    deletions: Option<Deletions>,
     oracle: Oracle,
     pub(crate) events: BTreeSet<UndoEvent>,
 }
@@ -70,10 +75,12 @@ pub enum UndoEvent {
     /// The undo of an undo.
     Redo,
     RestoreFromAnotherNode,
+    /// A container runs on rows from before a deletion with volumes.
+    Recovery,
 }
 
 impl UndoEvent {
-    pub const ALL: [UndoEvent; 9] = [
+    pub const ALL: [UndoEvent; 10] = [
         UndoEvent::FirstBackup,
         UndoEvent::TooSlowBackup,
         UndoEvent::SupersededBackup,
@@ -83,6 +90,7 @@ impl UndoEvent {
         UndoEvent::FailedUndo,
         UndoEvent::Redo,
         UndoEvent::RestoreFromAnotherNode,
+        UndoEvent::Recovery,
     ];
 }
 
@@ -101,6 +109,8 @@ impl Undos {
             ambushes = Ambushes::new(0, 1_000);
         }
         let quiet_time = if seed.is_multiple_of(8) && !has_own_bug { QUIET_TIME } else { 0 };
+        let has_deletions = !seed.is_multiple_of(2) && !has_own_bug;
+        let deletions = has_deletions.then(|| Deletions::draw(random));
         Some(Undos {
             blog,
             quiet_time,
@@ -108,6 +118,7 @@ impl Undos {
             writes: Vec::new(),
             operator: Operator::new(quiet_time, random),
             ambushes,
+            deletions,
             oracle: Oracle::default(),
             events: BTreeSet::new(),
         })
@@ -119,7 +130,7 @@ impl Undos {
 
     /// Describes the seed for its trace.
     pub(crate) fn describe(&self) -> String {
-        format!("{:?}, {:?}, {:?}", self.blog, self.operator, self.ambushes)
+        format!("{:?}, {:?}, {:?}, {:?}", self.blog, self.operator, self.ambushes, self.deletions)
     }
 }
 
@@ -155,6 +166,7 @@ pub(crate) fn advance_undos(world: &mut World) {
     backups::drive_all_volumes(world);
     ambush::lay_ambushes(world);
     operator::advance_operator(world);
+    deletions::advance_deletions(world);
 }
 
 /// Invariant 378: each operation has ended, each store runs, and an undo works again.
@@ -165,7 +177,7 @@ pub(crate) fn check_undos_ended(world: &World) -> Result<(), String> {
     if !operator::has_finished(world) {
         return Err("no further undo has succeeded".to_owned());
     }
-    Ok(())
+    deletions::check_deletions_ended(world).map_err(|what| format!("invariant 379: {what}"))
 }
 
 fn events_in(state: &State) -> Vec<UndoEvent> {
