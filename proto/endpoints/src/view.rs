@@ -72,7 +72,9 @@ pub use entry::{EntryPortsView, EntryState, EntryView, PlannedEntry};
 pub use follow::{ApproveRequest, BranchView, FollowRequest};
 pub use frequent_backups::{BackupRangeView, FrequentBackupsView};
 pub use image::{CredentialView, ImageView, PruneRequest, PrunedView, PushRequest};
-pub use local_backup::{DeployBackupState, DeployBackupView, LocalBackupsView, OmissionView};
+pub use local_backup::{
+    DeployBackupState, DeployBackupView, LocalBackupsView, OmissionView, PlannedUndo, ReturningData,
+};
 pub use log::{LogItem, LogLine, OutputStream};
 pub use node::{
     CapacityView, DefectView, DrainNodeRequest, DrainPlanView, LabelNodeRequest, MeshKind,

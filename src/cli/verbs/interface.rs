@@ -180,6 +180,7 @@ fn preview(fill: Fill) -> PreviewView {
         survival: fill.make(),
         backup: fill.make(),
         left_out: fill.make(),
+        undo: fill.make(),
     }
 }
 

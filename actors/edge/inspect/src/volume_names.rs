@@ -82,6 +82,7 @@ mod tests {
                 divergence: None,
                 takeover: None,
                 precedes_unclean_boot: false,
+                is_retired_by_undo: false,
             };
             state.volume_copies.insert(key, copy.into());
         }

@@ -152,6 +152,9 @@ pub struct PreviewView {
     /// The data that local backups leave out, if the revision changes that.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_out: Vec<super::OmissionView>,
+    /// Omitted unless a rollback takes the data of a deploy back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo: Option<super::PlannedUndo>,
 }
 
 /// The data that a project would keep on one node, with one standby and one backup.

@@ -1,4 +1,4 @@
-//! The local backups of a deployment, and the backup before the new code of a revision.
+//! The local backups of a deployment, the backup before the new code of a revision, and the return to it.
 
 use jaco_model::open_enum;
 use schemars::JsonSchema;
@@ -43,6 +43,31 @@ pub struct DeployBackupView {
     /// The data that the new code can reach, and that the backup lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_out: Vec<OmissionView>,
+}
+
+/// The effect of a rollback with `restore_data` on the data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedUndo {
+    pub data: Vec<ReturningData>,
+    /// The data that the undone code could reach, and that stays as it is.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub staying: Vec<OmissionView>,
+    /// The services that stop for the switch.
+    pub stopped: Vec<String>,
+    /// The secrets that were rotated after the time of the data, and that keep their values.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rotated_secrets: Vec<String>,
+}
+
+/// A volume or host directory that gets earlier data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReturningData {
+    /// `volume KEY`, the path of a host directory, or `PATH of SERVICE` for an anonymous volume.
+    pub name: String,
+    /// The host that has it afterwards.
+    pub host: String,
+    /// The instant of that data. RFC 3339.
+    pub time: String,
 }
 
 open_enum! {

@@ -201,6 +201,10 @@ pub struct VolumeCopy {
     /// It is the retired clone of a standby, with the data from before a [`super::UncleanBoot`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub precedes_unclean_boot: bool,
+    /// An undo has given it the role `retired`, so it expires without a backup. The revision of that undo
+    /// may go before it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_retired_by_undo: bool,
 }
 
 /// The evidence that a lost primary has nothing which its standby lacked (ADR 0103).

@@ -3,14 +3,16 @@
 use super::apply::{finish, print_warning};
 use super::plan;
 use crate::connect::client::Client;
-use crate::output::{guards, notice, show, work};
+use crate::output::{guards, list, notice, show, work};
 use crate::wait::progress::{notify_stopped, parse_timeout};
 use crate::wait::upgrades;
 use crate::{Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::PlanRollback;
-use jaco_endpoints::view::{RevisionView, RollbackRequest};
-use jaco_model::Fault;
+use jaco_endpoints::view::{
+    OmissionView, PlannedUndo, ReturningData, RevisionView, RollbackRequest,
+};
+use jaco_model::{Fault, prose};
 
 /// return a deployment to an earlier revision
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -112,7 +114,8 @@ fn preview(globals: &Globals, client: &Client, name: &str, body: RollbackRequest
     for warning in &view.preview.plan.warnings {
         print_warning(globals, warning);
     }
-    show(globals, &view, || headline(&view.restored) + &plan::text(&view.preview));
+    let data = view.preview.undo.as_ref().map(undo_lines).unwrap_or_default();
+    show(globals, &view, || headline(&view.restored) + &data + &plan::text(&view.preview));
     Ok(())
 }
 
@@ -124,4 +127,18 @@ fn headline(restored: &RevisionView) -> String {
         text += &format!("Would restore {version}\n");
     }
     text
+}
+
+fn undo_lines(undo: &PlannedUndo) -> String {
+    let returning = undo
+        .data
+        .iter()
+        .map(|ReturningData { name, host, time }| format!("{name} on {host}, as of {time}"));
+    let staying = undo.staying.iter().map(|OmissionView { services, reason, .. }| {
+        format!("that of {}, because {reason}", prose::list(services))
+    });
+    list("Data that would return", returning)
+        + &list("Data that would stay as it is", staying)
+        + &list("Rotated secrets that may not match the data", &undo.rotated_secrets)
+        + &format!("Would stop for the switch: {}\n", prose::list(&undo.stopped))
 }

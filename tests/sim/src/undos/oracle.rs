@@ -31,8 +31,12 @@ pub(super) struct Oracle {
     undo: Option<Undo>,
     /// The versions whose job has started.
     migrated: BTreeSet<Version>,
-    /// The containers of a node that was down or lacked its engine. Nothing can stop those.
-    given_up: BTreeSet<(HostId, String)>,
+    /// The containers of a node that was down or lacked its engine. A switch waits only for those with
+    /// other code.
+    unreachable: BTreeSet<(HostId, String)>,
+    /// Those of them whose instances were ended before any undo of their code, as by a restore. Their
+    /// node removes them after its return, and reports nothing that an undo could wait for.
+    orphans: BTreeSet<(HostId, String)>,
 }
 
 /// A revision, which the state may have dropped since.
@@ -100,8 +104,13 @@ impl Oracle {
             Some(Undo { revision: record.number, switched_at, restored, later, undone, copies });
     }
 
-    fn is_given_up(&self, program: &Program) -> bool {
-        self.given_up.contains(&(program.host, program.container.clone()))
+    fn was_unreachable(&self, program: &Program) -> bool {
+        self.unreachable.contains(&key_of(program))
+    }
+
+    fn has_undone_code(&self, program: &Program) -> bool {
+        let undo_and_version = self.undo.as_ref().zip(program.version);
+        undo_and_version.is_some_and(|(undo, version)| undo.undone.contains(&version))
     }
 }
 
@@ -161,7 +170,13 @@ pub(super) fn check_programs(world: &mut World, all: &[Program]) {
         let node = hosts[program.host.0].node.as_ref();
         let node = node.and_then(|node| ledger.newest.nodes.get(node));
         if node.is_none_or(|node| !ledger.newest.is_alive(&node.id) || node.lacks_engine()) {
-            scenario.oracle.given_up.insert((program.host, program.container.clone()));
+            scenario.oracle.unreachable.insert(key_of(program));
+        }
+        if scenario.oracle.was_unreachable(program)
+            && !ledger.newest.instances.contains_key(&program.instance)
+            && !scenario.oracle.has_undone_code(program)
+        {
+            scenario.oracle.orphans.insert(key_of(program));
         }
     }
     let check = check_deploy_backups(world).and_then(|()| check_code_fits_data(world, all));
@@ -178,7 +193,7 @@ pub(super) fn check_start(world: &mut World, program: &Program, all: &[Program])
         return;
     }
     let is_after_undo = oracle.last_undo() == oracle.revisions.keys().next_back().copied();
-    if is_after_undo && !oracle.is_given_up(program) {
+    if is_after_undo && !oracle.was_unreachable(program) {
         world.violate(format!("invariant 376: the job of {version:?} runs again after an undo"));
     }
 }
@@ -220,11 +235,10 @@ fn row_of_new_code(world: &World, record: &RevisionRecord, backup: &str) -> Opti
 fn check_code_fits_data(world: &World, all: &[Program]) -> Result<(), String> {
     let Some(Undos { oracle, writes, .. }) = &world.undos else { return Ok(()) };
     let Some(undo) = &oracle.undo else { return Ok(()) };
-    let running = Vec::from_iter(
-        all.iter().filter(|own| own.started_at.is_some() && !oracle.is_given_up(own)),
-    );
-    let undone =
-        running.iter().find(|own| own.version.is_some_and(|own| undo.undone.contains(&own)));
+    let running = Vec::from_iter(all.iter().filter(|own| own.started_at.is_some()));
+    let undone = running
+        .iter()
+        .find(|own| oracle.has_undone_code(own) && !oracle.orphans.contains(&key_of(own)));
     let restored = running
         .iter()
         .find(|own| own.version == Some(undo.restored) && own.started_at >= Some(undo.switched_at));
@@ -242,6 +256,7 @@ fn check_code_fits_data(world: &World, all: &[Program]) -> Result<(), String> {
         let has_later_row = found.any(|row| undo.later.contains(&writer_of(writes, row).version));
         let is_replaced = copy.is_some() && !is_restored;
         if (has_later_row || is_replaced)
+            && !oracle.was_unreachable(store)
             && let Some(Program { instance, .. }) = restored
         {
             return Err(format!("invariant 375: {instance} meets the unrestored {volume}"));
@@ -281,6 +296,10 @@ pub(super) fn tied_number(operation: &DataOperation) -> Option<Revision> {
 
 fn has_switched(operation: &DataOperation) -> bool {
     matches!(operation.phase, DataPhase::Switched | DataPhase::Succeeded)
+}
+
+fn key_of(program: &Program) -> (HostId, String) {
+    (program.host, program.container.clone())
 }
 
 fn location_of(key: &CopyKey) -> String {

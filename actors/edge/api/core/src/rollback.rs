@@ -92,7 +92,7 @@ pub fn decide(
         data::list_undo_changes(facts, command, restored, &mut findings)?;
         add_undo(requester, facts, way, command)?;
         undo::check_images(facts, current, restored, &mut findings)?;
-        undo::ask(request, state, current, way, &mut findings)?;
+        undo::ask(request, state, current, restored, way, &mut findings)?;
     } else {
         command.restore_data =
             data::list_rollback_changes(request, facts, command, restored, &mut findings)?;
@@ -176,8 +176,12 @@ pub fn plan(
         plan.warnings
             .extend(objections.extract_if(.., |own| own.code == ErrorCode::ImagePullFailed));
     }
-    let project_data = crate::plan::project_data(state, &restored.spec);
-    let preview = PreviewView { plan, objections, project_data, ..PreviewView::default() };
+    let mut preview = PreviewView { plan, objections, ..PreviewView::default() };
+    preview.project_data = crate::plan::project_data(state, &restored.spec);
+    if undo.is_some_and(|choice| !choice.sources.is_empty()) {
+        let way = state.way_back(deployment, decision.command.to)?;
+        undo::add_to_preview(state, &way, &restored.spec, &mut preview);
+    }
     Ok((restored, preview))
 }
 

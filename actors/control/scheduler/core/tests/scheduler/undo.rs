@@ -1,9 +1,12 @@
 //! Tests of the rollback of code and data, with two groups on two nodes.
 
+mod interruptions;
+mod kinds_of_data;
+
 use crate::world::{World, data, fault, shop, specs};
 use jaco_fixtures::data::{backup, change, group_key, report};
 use jaco_model::command::{Command, DataChange, DataReport, Reply, Rollback};
-use jaco_model::entity::{DataOperation, DataPhase, InstanceState, Role};
+use jaco_model::entity::{DataOperation, DataPhase, InstanceState, Part, Role};
 use jaco_model::local_backup::{LocalBackup, LocalRepository, RepositoryKey};
 use jaco_model::new_code::DeployBackup;
 use jaco_model::spec::DeploymentSpec;
@@ -32,7 +35,12 @@ fn deployed() -> World {
 }
 
 fn deploy(world: &mut World, services: &[&str]) {
-    world.send_unchanged(jaco_fixtures::apply(revision(services))).unwrap();
+    deploy_spec(world, revision(services), &[]);
+}
+
+/// The backups also have the volumes `of_images`.
+fn deploy_spec(world: &mut World, spec: DeploymentSpec, of_images: &[Part]) {
+    world.send_unchanged(jaco_fixtures::apply(spec)).unwrap();
     let code = world.state.pending_code(&shop()).unwrap().clone();
     let before = world.state.at_revision(&shop(), code.previous).unwrap();
     for node in code.backups.keys() {
@@ -41,7 +49,7 @@ fn deploy(world: &mut World, services: &[&str]) {
         let mut groups = before.groups_of(&shop());
         groups.retain(|group| group.node.as_ref() == Some(node));
         let parts = groups.into_iter().flat_map(|group| group.parts).map(|(part, _)| part);
-        let backup = backup(time, parts.collect());
+        let backup = backup(time, parts.chain(of_images.iter().cloned()).collect());
         let outcome = DeployBackup::Stored { id: backup.id.clone(), time, omissions: Vec::new() };
         store(world, node, LocalBackup { backup, request: Some(code.request) });
         let stored =
@@ -307,4 +315,43 @@ fn only_the_copies_of_an_undo_expire_without_a_target() {
     settle(&mut world);
     assert_eq!(n_expiring(&world), 1);
     assert!(!world.state.has_returned_to(&shop(), Revision(1)));
+}
+
+#[test]
+fn the_copies_of_an_undo_expire_also_without_their_revision() {
+    for is_deleted in [false, true] {
+        let mut world = deployed();
+        undo(&mut world, None);
+        if is_deleted {
+            world
+                .send(Command::Delete { deployment: shop(), volumes: false, purge: false })
+                .unwrap();
+        } else {
+            for setting in 0..3 {
+                let web = format!("web image=1 env=SETTING:{setting}");
+                world
+                    .apply(DeploymentSpec { history: Some(1), ..revision(&[DB, FILES, &web]) })
+                    .unwrap();
+                settle(&mut world);
+            }
+        }
+        settle(&mut world);
+        assert_eq!(world.state.revision(&shop(), Revision(3)).is_none(), is_deleted);
+        let mut roles_after = |days: u64| {
+            world.advance(Duration::from_hours(days * 24));
+            settle(&mut world);
+            Vec::from_iter(world.state.volume_copies.values().map(|copy| copy.role))
+        };
+        assert_eq!(roles_after(6), [Role::Retired, Role::Primary, Role::Retired, Role::Primary]);
+        assert_eq!(roles_after(2), [Role::Primary; 2]);
+    }
+}
+
+#[test]
+fn code_that_has_never_run_is_no_target() {
+    let mut world = deployed();
+    world.send_unchanged(jaco_fixtures::apply(revision(&[DB, FILES, "web image=3"]))).unwrap();
+    deploy(&mut world, &[DB, FILES, "web image=4"]);
+    assert!(refusal(&world, 3).message.contains("has never run"));
+    assert_eq!(world.state.way_back(&shop(), None).unwrap().to, Revision(2));
 }

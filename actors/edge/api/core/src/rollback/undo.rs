@@ -6,12 +6,15 @@
 use super::Decision;
 use crate::decision::{Findings, Objections};
 use crate::facts::{ConfigQuery, Facts, LayoutQuery, Need, Pull, Undecided};
-use jaco_endpoints::view::RollbackRequest;
+use jaco_endpoints::view::{
+    OmissionView, PlannedUndo, PreviewView, ReturningData, RollbackRequest,
+};
 use jaco_model::command::Rollback;
 use jaco_model::entity::{PartKind, RevisionRecord};
 use jaco_model::local_backup::Omission;
+use jaco_model::spec::DeploymentSpec;
 use jaco_model::undo::UndoChoice;
-use jaco_model::{DeploymentName, ErrorCode, Fault, prose};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, prose};
 use jaco_state::{ReturningPart, State, WayBack, host_of};
 
 /// Returns the decision for a command whose work is in progress or done. It asks nothing, because it
@@ -78,6 +81,7 @@ pub(super) fn ask(
     request: &RollbackRequest,
     state: &State,
     current: &RevisionRecord,
+    restored: &RevisionRecord,
     way: &WayBack,
     findings: &mut Findings,
 ) -> Result<(), Fault> {
@@ -91,29 +95,69 @@ pub(super) fn ask(
         return Err(fault.with("hint", "nothing was changed; run the command again"));
     }
     if !request.accept_switch {
-        let question = Fault::new(ErrorCode::Usage, question(state, name, way));
+        let message = question(name, way.to, &view(state, way, &restored.spec));
+        let question = Fault::new(ErrorCode::Usage, message);
         findings.objections.push(question.with_data_choice(choice).asking_to_accept_switch());
     }
     Ok(())
 }
 
-fn question(state: &State, name: &DeploymentName, way: &WayBack) -> String {
-    let mut lines = vec![format!("{name} returns to revision {}, with this data:", way.to)];
-    for returning in &way.groups {
-        let host = host_of(state, &returning.node);
-        let time = returning.time;
-        let parts = returning.parts.iter();
-        lines.extend(parts.map(|part| format!("  {} on {host}, as of {time}", describe(part))));
+fn question(name: &DeploymentName, to: Revision, undo: &PlannedUndo) -> String {
+    let mut lines = vec![format!("{name} returns to revision {to}, with this data:")];
+    for ReturningData { name, host, time } in &undo.data {
+        lines.push(format!("  {name} on {host}, as of {time}"));
     }
-    for Omission { services, reason } in &way.staying {
+    for OmissionView { services, reason, .. } in &undo.staying {
         lines.push(format!("  other data of {} stays as it is: {reason}", prose::list(services)));
+    }
+    for secret in &undo.rotated_secrets {
+        lines.push(format!(
+            "The secret {secret} was rotated since and keeps its value, so a password in this data \
+             may not match it."
+        ));
     }
     lines.push(format!(
         "This stops {} for the switch, and runs no job again. Later writes stay in retired copies for \
          seven days",
-        prose::list(&way.locked_services)
+        prose::list(&undo.stopped)
     ));
     lines.join("\n")
+}
+
+/// Adds the data and the stopped services to a plan, whose question then need not list them.
+pub(super) fn add_to_preview(
+    state: &State,
+    way: &WayBack,
+    restored: &DeploymentSpec,
+    preview: &mut PreviewView,
+) {
+    preview.undo = Some(view(state, way, restored));
+    for question in preview.objections.iter_mut().filter(|own| own.data_choice().is_some()) {
+        question.message = format!("the data of {} returns with the code", restored.name);
+    }
+}
+
+/// Describes the data that returns with the `restored` spec.
+fn view(state: &State, way: &WayBack, restored: &DeploymentSpec) -> PlannedUndo {
+    let mut data = Vec::new();
+    for returning in &way.groups {
+        data.extend(returning.parts.iter().map(|part| ReturningData {
+            name: describe(part),
+            host: host_of(state, &returning.node),
+            time: returning.time.to_string(),
+        }));
+    }
+    let staying = way.staying.iter().map(|Omission { services, reason }| OmissionView {
+        services: services.iter().map(ToString::to_string).collect(),
+        reason: reason.to_string(),
+        found_by_host: false,
+    });
+    PlannedUndo {
+        data,
+        staying: staying.collect(),
+        stopped: way.locked_services.iter().map(ToString::to_string).collect(),
+        rotated_secrets: Vec::from_iter(way.rotated_secrets(state, restored)),
+    }
 }
 
 fn describe(ReturningPart { saved, source, .. }: &ReturningPart) -> String {

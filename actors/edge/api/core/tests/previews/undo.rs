@@ -52,12 +52,19 @@ fn decide(
     request: &RollbackRequest,
     image: &Result<ImageLayout, Fault>,
 ) -> Result<Command, Fault> {
+    let decision = decision(world, request, image)?;
+    decision.objections.check().map(|()| Command::Rollback(decision.command))
+}
+
+fn decision(
+    world: &World,
+    request: &RollbackRequest,
+    image: &Result<ImageLayout, Fault>,
+) -> Result<rollback::Decision, Fault> {
     let mut facts = world.facts();
     loop {
         match rollback::decide(&Requester::local(), &shop(), request, &facts) {
-            Ok(decision) => {
-                return decision.objections.check().map(|()| Command::Rollback(decision.command));
-            }
+            Ok(decision) => return Ok(decision),
             Err(Undecided::Refused(fault)) => return Err(fault),
             Err(Undecided::Needs(need)) => match *need {
                 Need::Layouts(queries) => {
@@ -98,4 +105,19 @@ fn an_image_that_is_gone_refuses_it_before_the_question() {
     let asked = RollbackRequest { restore_data: true, ..RollbackRequest::default() };
     let refusal = decide(&deployed(), &asked, &gone).unwrap_err();
     assert!(refusal.message.starts_with("the earlier image of"), "{refusal}");
+}
+
+#[test]
+fn a_plan_has_the_data_and_the_stopped_services_also_without_the_question() {
+    let world = deployed();
+    for accept_switch in [false, true] {
+        let asked =
+            RollbackRequest { restore_data: true, accept_switch, ..RollbackRequest::default() };
+        let decision = decision(&world, &asked, &Ok(ImageLayout::default())).unwrap();
+        let (_, preview) = rollback::plan(&Requester::local(), &decision, &world.facts()).unwrap();
+        let undo = preview.undo.unwrap();
+        assert_eq!(Vec::from_iter(undo.data.into_iter().map(|data| data.name)), ["volume data"]);
+        assert_eq!(undo.stopped, ["db", "web"]);
+        assert_eq!(preview.objections.len(), usize::from(!accept_switch));
+    }
 }

@@ -291,6 +291,7 @@ async fn after_a_deletion() -> Server {
         divergence: None,
         takeover: None,
         precedes_unclean_boot: false,
+        is_retired_by_undo: false,
     };
     server.daemon.change(|state| _ = state.volume_copies.insert(copy.key.clone(), copy.into()));
     server

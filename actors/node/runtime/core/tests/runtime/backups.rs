@@ -57,6 +57,7 @@ pub(crate) fn copy(world: &mut World, words: &[&str]) {
         divergence: None,
         takeover: None,
         precedes_unclean_boot: false,
+        is_retired_by_undo: false,
     };
     world.engine.volumes.entry(copy.location()).or_default();
     world.state.volume_copies.insert(key, Arc::new(copy));

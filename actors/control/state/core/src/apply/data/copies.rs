@@ -56,6 +56,7 @@ pub(super) fn add_filling(
             divergence: None,
             takeover: None,
             precedes_unclean_boot: false,
+            is_retired_by_undo: false,
         });
         added.push((saved, key));
     }
@@ -100,6 +101,7 @@ pub(super) fn set_role(tx: &mut Tx<'_>, copy: &VolumeCopy, role: Role) {
             divergence,
             takeover,
             precedes_unclean_boot: false,
+            is_retired_by_undo: false,
             ..copy.clone()
         });
         tx.mark_changed(&copy.group.deployment);

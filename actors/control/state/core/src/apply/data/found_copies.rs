@@ -31,6 +31,7 @@ pub(super) fn record(tx: &mut Tx<'_>, reported: &[FoundCopy]) {
             divergence: None,
             takeover: None,
             precedes_unclean_boot: false,
+            is_retired_by_undo: false,
         };
         if role == Role::Diverged {
             let host = host_of(tx.state, &copy.key.node);

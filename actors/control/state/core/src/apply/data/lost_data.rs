@@ -119,6 +119,7 @@ fn record_of_original(state: &State, mounted: &MountedData<'_>) -> Option<Volume
         divergence: None,
         takeover: None,
         precedes_unclean_boot: false,
+        is_retired_by_undo: false,
     })
 }
 

@@ -254,6 +254,7 @@ fn original(
         divergence: None,
         takeover: None,
         precedes_unclean_boot: false,
+        is_retired_by_undo: false,
     };
     if !old.is_directory() {
         let volume = state.volumes.get(&(old.key.name.clone(), old.key.node.clone()));

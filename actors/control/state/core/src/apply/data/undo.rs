@@ -23,7 +23,7 @@ use crate::{DataGroup, ReturningGroup, State, host_of};
 use jaco_model::command::{NewRestore, Reply, Rollback};
 use jaco_model::entity::{
     Backup, CopyKey, DataOperation, DataPhase, DataWork, GroupKey, PendingRevision, PromoteWork,
-    RestoreOptions, RestoreWork, RevisionCommand, RevisionRecord, Role, TiedRevision,
+    RestoreOptions, RestoreWork, RevisionCommand, RevisionRecord, Role, TiedRevision, VolumeCopy,
 };
 use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::undo::{ReplacedPart, RetiredCopy, UndoChoice};
@@ -196,6 +196,9 @@ fn check_again(state: &State, operation: &DataOperation) -> Result<(), Fault> {
         let message = "further new code has started meanwhile, and may have changed other data";
         return Err(failure(operation, message));
     }
+    let name = &operation.group.deployment;
+    let target = pending.and_then(|rollback| state.revision(name, rollback.to?));
+    state.check_other_code_can_stop(target.ok_or_else(|| restores::changed(operation))?)?;
     restores::check_again(state, operation)
 }
 
@@ -230,7 +233,7 @@ fn replace_code_and_data(
 ) -> Result<(), Fault> {
     // All have the same locked services.
     let first = operations[0];
-    let mut replaced_data = Vec::new();
+    let mut replaced_data: Vec<ReplacedPart> = Vec::new();
     for operation in operations {
         // An earlier switch has ended the lost instances, which all locks have.
         let before = tx.state.clone();
@@ -238,6 +241,10 @@ fn replace_code_and_data(
             .ok_or_else(|| restores::changed(operation))?;
         switch::replace_data(tx, &before, &lock);
         replaced_data.extend(replaced_parts(&before, tx.state, operation, &lock.group));
+    }
+    for retired in replaced_data.iter().filter_map(|part| part.retired.as_ref()) {
+        let copy = VolumeCopy::clone(&tx.state.volume_copies[&retired.key]);
+        tx.state.put(VolumeCopy { is_retired_by_undo: true, ..copy });
     }
     restores::request_start_of_locked(tx, first);
     tied_revisions::make_revision(tx, pending)?;

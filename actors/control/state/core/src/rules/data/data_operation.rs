@@ -207,9 +207,14 @@ impl<'a> RestoreLock<'a> {
 
     /// Returns true for an instance whose stop no node can report. The switch ends it.
     pub fn is_lost(&self, instance: &Instance) -> bool {
-        instance.node != self.operation.node
-            && (!self.state.can_act(&instance.node)
-                || assess_instance(self.state, instance).0 == InstanceState::Lost)
+        if instance.node == self.operation.node {
+            return false;
+        }
+        if !self.state.can_act(&instance.node) {
+            return true;
+        }
+        // An undo waits for a node that has returned, because its containers may still run.
+        !self.operation.is_undo() && assess_instance(self.state, instance).0 == InstanceState::Lost
     }
 
     /// Returns true if no process can be left on the node that a move or upgrade reads, which has

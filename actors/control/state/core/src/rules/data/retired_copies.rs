@@ -211,6 +211,7 @@ impl State {
                 copy.role == Role::Primary
                     && copy.key.node == *set.node
                     && copy.changed_at >= set.retired_at
+                    && !self.is_added_by_undo(copy)
             };
             let replacements = self.copies_of_group(group).filter(is_replacement);
             replacements.map(|copy| copy.key.name.clone()).collect()

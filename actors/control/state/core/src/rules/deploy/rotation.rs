@@ -6,7 +6,7 @@
 use crate::State;
 use jaco_model::entity::RevisionRecord;
 use jaco_model::spec::{DeploymentSpec, FileMount, ObjectKind};
-use jaco_model::{ContentId, DeploymentName, Revision, level};
+use jaco_model::{ContentId, DeploymentName, Revision, WallMs, level};
 use std::sync::Arc;
 
 impl State {
@@ -26,6 +26,32 @@ impl State {
             }
         }
         spec
+    }
+
+    /// Returns the external secrets that `next` mounts with another value than `earlier` did at `time`.
+    pub(crate) fn secrets_rotated_since(
+        &self,
+        earlier: &DeploymentSpec,
+        time: WallMs,
+        next: &DeploymentSpec,
+    ) -> Vec<String> {
+        let mut names = Vec::new();
+        for file in next.files() {
+            let Some(secret) = file.source.external() else { continue };
+            let is_same_object = |old: &&FileMount| {
+                let object = old.source.external();
+                object.is_some_and(|own| own.kind == secret.kind && own.name == secret.name)
+            };
+            let Some(old) = earlier.files().find(is_same_object) else { continue };
+            // `rotate --revoke` writes the new value into the earlier revisions too.
+            let is_later = self
+                .resolve_object(&next.name, secret)
+                .is_some_and(|object| object.content == file.content && object.updated_at > time);
+            if secret.kind == ObjectKind::Secret && (old.content != file.content || is_later) {
+                names.push(secret.name.clone());
+            }
+        }
+        names
     }
 
     /// Returns true if each revision after `target` is known to have changed only secrets.

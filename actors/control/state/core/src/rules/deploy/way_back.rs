@@ -8,6 +8,7 @@
 //! | `changes` | finds the revisions that have changed data |
 //! | `target_data` | identifies the target's data in the groups of other revisions |
 //! | `sources` | takes a group's data from a backup, or from retired copies |
+//! | `other_code` | finds the services that must stop, and the nodes that cannot stop them |
 //! | `refusals` | words what cannot be undone, and the nearest thing that can |
 //! | `advice` | names the command after a failure, and in the history |
 //!
@@ -15,17 +16,17 @@
 
 mod advice;
 mod changes;
+mod other_code;
 mod refusals;
 mod sources;
 mod target_data;
 
-use super::new_code::has_same_image;
-use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::{DataGroup, State};
 use changes::Change;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{Backup, CopyKey, Part, RevisionRecord, Role, VolumeCopy};
 use jaco_model::local_backup::Omission;
+use jaco_model::spec::DeploymentSpec;
 use jaco_model::undo::{UndoChoice, UndoSource};
 use jaco_model::{DeploymentName, Fault, NodeId, Revision, ServiceName, WallMs};
 use std::collections::BTreeSet;
@@ -58,6 +59,8 @@ pub struct ReturningGroup {
     pub time: WallMs,
     pub parts: Vec<ReturningPart>,
     pub(crate) origin: Origin,
+    /// The revision whose code has last run on that data.
+    pub(crate) written_by: Revision,
 }
 
 /// A volume or host directory that gets earlier data.
@@ -87,6 +90,18 @@ impl WayBack {
         };
         let sources = self.groups.iter().map(|own| (own.group.key.clone(), source(own)));
         UndoChoice { newest_change: self.newest_change, sources: sources.collect() }
+    }
+
+    /// Returns the secrets that the `restored` spec mounts with a later value than the data has known.
+    pub fn rotated_secrets(&self, state: &State, restored: &DeploymentSpec) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        for ReturningGroup { written_by, time, .. } in &self.groups {
+            let record = state.revision(&restored.name, *written_by);
+            if let Some(earlier) = record.or(state.revision(&restored.name, self.to)) {
+                names.extend(state.secrets_rotated_since(&earlier.spec, *time, restored));
+            }
+        }
+        names
     }
 }
 
@@ -133,10 +148,13 @@ impl State {
             || self.revision(name, number).is_some_and(|record| record.is_undo())
     }
 
-    /// Returns true for a copy that an undo has retired, and that has not been in use since.
-    pub(crate) fn is_retired_by_undo(&self, copy: &VolumeCopy) -> bool {
-        let mut records = self.revisions_of(&copy.group.deployment);
-        records.any(|record| self.copies_retired_by(record).any(|own| own.key == copy.key))
+    /// Returns true for a primary that an undo has brought back in place of nothing, as when the undone
+    /// image had its `VOLUME` at another path.
+    pub(crate) fn is_added_by_undo(&self, primary: &VolumeCopy) -> bool {
+        let records = self.revisions_of(&primary.group.deployment);
+        let of_switch = records.filter(|record| record.applied_at == primary.changed_at);
+        let mut parts = of_switch.flat_map(|record| &record.replaced_data);
+        parts.any(|part| part.name == primary.key.name && part.retired.is_none())
     }
 
     /// Returns the undos that the history must keep: one with retired copies, with the code that those fit,
@@ -166,7 +184,9 @@ impl State {
         record.replaced_data.iter().filter_map(|replaced| {
             let retired = replaced.retired.as_ref()?;
             let copy = self.volume_copies.get(&retired.key)?;
-            (copy.role == Role::Retired && copy.epoch == retired.epoch).then_some(&**copy)
+            // The key and the epoch of an original return with the next volume of that name.
+            let is_same = copy.epoch == retired.epoch && copy.data_as_of == record.applied_at;
+            (copy.is_retired_by_undo && is_same).then_some(&**copy)
         })
     }
 
@@ -205,7 +225,7 @@ fn choose(state: &State, name: &DeploymentName, to: Revision) -> Result<WayBack,
     staying.dedup();
 
     let mut returning = Vec::new();
-    let mut locked_services = services_with_other_code(state, target, &changes);
+    let mut locked_services = other_code::services(state, target, &changes);
     for group in groups {
         let wanted = Vec::from_iter(changed.iter().copied().filter(|(own, _)| own.is_in(&group)));
         let Some(own) = sources::find(state, target, group, &wanted)? else { continue };
@@ -217,32 +237,8 @@ fn choose(state: &State, name: &DeploymentName, to: Revision) -> Result<WayBack,
     if returning.is_empty() {
         return Err(refusals::nothing_returns(to, &staying));
     }
+    state.check_other_code_can_stop(target)?;
     Ok(WayBack { to, newest_change, groups: returning, staying, locked_services })
-}
-
-/// Returns the services that have had other code than `target` since, or still have it in a container.
-fn services_with_other_code(
-    state: &State,
-    target: &RevisionRecord,
-    changes: &[Change<'_>],
-) -> BTreeSet<ServiceName> {
-    if is_injected(InjectedBug::UnlockedCode) {
-        return BTreeSet::new();
-    }
-    let name = &target.spec.name;
-    let deploys = changes.iter().filter_map(|change| change.record.new_code.as_ref());
-    let mut services = BTreeSet::from_iter(deploys.flat_map(|code| &code.services).cloned());
-    for record in state.revisions_of(name).filter(|record| record.number > target.number) {
-        let both = record.spec.services.keys().chain(target.spec.services.keys());
-        services.extend(both.filter(|own| !has_same_image(record, target, own)).cloned());
-    }
-    for instance in state.instances_in(name) {
-        let record = state.revision(name, instance.revision);
-        if record.is_none_or(|record| !has_same_image(record, target, &instance.service)) {
-            services.insert(instance.service.clone());
-        }
-    }
-    services
 }
 
 /// Data of the target revision, with the first later revision that has changed it.

@@ -8,7 +8,7 @@ use super::target_data::{Mounted, TargetData};
 use crate::{DataGroup, State, host_of};
 use jaco_model::entity::{GroupKey, RevisionRecord};
 use jaco_model::local_backup::{LOCAL_TARGET, Omission};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, prose};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, ServiceName, prose};
 
 /// Adds the undo whose target is closest to `to`, and the rollback of the code alone.
 pub(super) fn with_ways_on(
@@ -103,6 +103,22 @@ fn host_down(state: &State, subject: &str, node: &NodeId) -> Fault {
     let host = host_of(state, node);
     let fault = Fault::new(ErrorCode::NodeLost, format!("{subject} is on {host}, which is down"));
     fault.with("hint", format!("bring {host} back")).with_host(host)
+}
+
+pub(super) fn other_code_may_run(
+    state: &State,
+    service: &ServiceName,
+    revision: Revision,
+    node: &NodeId,
+) -> Fault {
+    let host = host_of(state, node);
+    let obstacle = if state.is_alive(node) { "cannot reach its engine" } else { "is down" };
+    let message = format!(
+        "{service} of revision {revision} may still run on {host}, which {obstacle}, and could reach \
+         the earlier data"
+    );
+    let hint = format!("bring {host} back, or run `jaco node remove --force {host}` if it is gone");
+    Fault::new(ErrorCode::NodeLost, message).with("hint", hint).with_host(host)
 }
 
 pub(super) fn no_backup(

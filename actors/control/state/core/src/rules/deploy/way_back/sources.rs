@@ -92,6 +92,7 @@ impl Search<'_> {
             time: backup.time,
             parts,
             origin: Origin::Backup(Box::new(backup)),
+            written_by: code.previous,
         })
     }
 
@@ -206,6 +207,7 @@ impl Search<'_> {
             time: record.applied_at,
             parts,
             origin: Origin::Copies(keys),
+            written_by: state.code_before(record),
         }))
     }
 

@@ -1,0 +1,152 @@
+//! Tests of an undo of projects' groups, standbys, moved data, anonymous volumes and omitted data.
+
+use super::{DB, FILES, command, deploy_spec, fill, refusal, revision, settle, undo};
+use crate::world::{World, moves, shop, standbys};
+use jaco_model::entity::{Part, PartKind};
+use jaco_model::local_backup::OmissionReason;
+use jaco_model::spec::{DeploymentSpec, ProjectData};
+use jaco_state::{DataGroup, host_of};
+use std::time::Duration;
+
+/// Returns two nodes on which `second` has run after `first`, with a backup between them.
+fn deployed(first: DeploymentSpec, second: DeploymentSpec, of_images: &[Part]) -> World {
+    let mut world = World::new(2);
+    world.apply(first).unwrap();
+    rest(&mut world);
+    deploy_spec(&mut world, second, of_images);
+    rest(&mut world);
+    world
+}
+
+/// Lets the rollouts end, and the standbys be filled.
+fn rest(world: &mut World) {
+    settle(world);
+    world.advance(Duration::from_mins(1));
+    settle(world);
+}
+
+fn project(services: &[&str]) -> DeploymentSpec {
+    let keys = ProjectData { standby: Some(standbys::spec("manual")), ..ProjectData::default() };
+    DeploymentSpec { project_data: Some(Box::new(keys)), ..revision(services) }
+}
+
+fn only_group(world: &World) -> DataGroup {
+    let mut groups = world.state.groups_of(&shop());
+    assert_eq!(groups.len(), 1);
+    groups.remove(0)
+}
+
+/// Returns the one of two hosts that does not have the data.
+pub(super) fn other_host(world: &World) -> &'static str {
+    if only_group(world).node == Some(world.node_id("a")) { "b" } else { "a" }
+}
+
+/// Returns the keys or paths of the parts that the current revision has replaced, sorted.
+fn replaced(world: &World) -> Vec<String> {
+    let parts = world.state.current(&shop()).unwrap().replaced_data.iter();
+    let name = |part: &Part| match &part.kind {
+        PartKind::Volume(key) => key.clone(),
+        PartKind::Anonymous | PartKind::Directory => part.target.clone(),
+    };
+    let mut names = Vec::from_iter(parts.map(|own| name(&own.part)));
+    names.sort();
+    names
+}
+
+fn image_of(world: &World, service: &str) -> String {
+    world.state.current(&shop()).unwrap().spec.services[service].container.image.clone()
+}
+
+#[test]
+fn a_project_gets_back_only_the_members_that_the_code_could_reach() {
+    let first = ["db image=postgres:17.1 volume=data", "web image=1 volume=uploads"];
+    let cases = [
+        ([first[0], "web image=2 volume=uploads"], &["data", "uploads"][..]),
+        (["db image=postgres:17.2 volume=data", first[1]], &["data"][..]),
+    ];
+    for (second, expected) in cases {
+        let mut world = deployed(project(&first), project(&second), &[]);
+        assert!(only_group(&world).key.is_project());
+        for services in [first, second] {
+            undo(&mut world, None);
+            rest(&mut world);
+            assert_eq!(replaced(&world), expected);
+            assert!(services[0].contains(&image_of(&world, "db")));
+            assert!(world.state.whole_standby(&only_group(&world).key).is_some());
+        }
+    }
+}
+
+#[test]
+fn a_standby_follows_the_earlier_data_and_only_the_replaced_primary_expires() {
+    let db = "db volume=data standby=manual";
+    let mut world = deployed(revision(&[db, "web image=1"]), revision(&[db, "web image=2"]), &[]);
+    undo(&mut world, None);
+    rest(&mut world);
+    let group = only_group(&world);
+    assert!(world.state.whole_standby(&group.key).is_some());
+    let copies = world.state.volume_copies.values();
+    let of_undo = copies.filter(|copy| copy.is_retired_by_undo);
+    assert_eq!(Vec::from_iter(of_undo.map(|copy| Some(copy.key.node.clone()))), [group.node]);
+}
+
+#[test]
+fn moved_data_returns_on_its_new_node_while_the_old_one_can_be_read() {
+    let db = "db volume=data";
+    let mut world = deployed(revision(&[db, "web image=1"]), revision(&[db, "web image=2"]), &[]);
+    let new = other_host(&world);
+    assert_eq!(moves::run(&mut world, &revision(&[]), &format!("db to {new}")), "");
+    rest(&mut world);
+    let old = other_host(&world);
+    world.set_alive(old, false);
+    assert!(refusal(&world, 1).message.starts_with("the earlier data of shop/db is on"));
+    world.set_alive(old, true);
+
+    undo(&mut world, None);
+    assert_eq!(replaced(&world), ["data"]);
+    assert_eq!(host_of(&world.state, &only_group(&world).node.unwrap()), new);
+}
+
+#[test]
+fn the_volume_of_an_image_returns_and_is_undone_also_if_the_new_image_has_moved_it() {
+    let target = "/old".to_owned();
+    let of_image = [Part { kind: PartKind::Anonymous, service: "db".into(), target, replica: 0 }];
+    for is_moved in [false, true] {
+        let first = revision(&["db image=volume1 volume=data"]);
+        let second = revision(&["db image=volume2 volume=data"]);
+        let mut world = deployed(first, second, &of_image);
+        world.send(command(&world, None)).unwrap();
+        if is_moved {
+            // Its node finds no volume at that path.
+            fill(&mut world, "db");
+        }
+        settle(&mut world);
+        assert_eq!(replaced(&world), ["/old", "data"]);
+
+        undo(&mut world, None);
+        assert_eq!(image_of(&world, "db"), "volume2");
+        assert_eq!(replaced(&world).len(), if is_moved { 1 } else { 2 });
+    }
+}
+
+#[test]
+fn data_with_backups_turned_off_stays_and_other_omitted_data_refuses() {
+    let turned_off = |web: &str| {
+        let mut spec = revision(&[DB, FILES, web]);
+        spec.without_local_backup.insert("files".into());
+        spec
+    };
+    let mut world = deployed(turned_off("web image=1"), turned_off("web image=2"), &[]);
+    let way = world.state.way_back(&shop(), None).unwrap();
+    assert_eq!(
+        Vec::from_iter(way.staying.into_iter().map(|own| own.reason)),
+        [OmissionReason::TurnedOff]
+    );
+    undo(&mut world, None);
+    assert_eq!(replaced(&world), ["data"]);
+
+    let outside = |web: &str| revision(&[DB, "files bind=/srv/uploads hosts=b", web]);
+    let world = deployed(outside("web image=1"), outside("web image=2"), &[]);
+    let fault = refusal(&world, 1);
+    assert!(fault.message.ends_with(&OmissionReason::OutsideProject.to_string()), "{fault}");
+}
