@@ -4,6 +4,7 @@
 //! the user's script are in `applications/`. They are read at run time, so a change needs no build.
 
 mod image;
+mod release;
 mod rows;
 mod stock_postgres;
 mod user;
@@ -13,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+pub use release::BadRelease;
 pub use rows::{Findings, Rows};
 pub use stock_postgres::StockPostgres;
 pub use user::User;
@@ -40,6 +42,8 @@ pub enum Application {
     LikeNextcloud,
     /// The same services, with a growing file of 100 MB and healthchecks every 5 minutes.
     LikeImmich,
+    /// With PostgreSQL, a volume for its uploads, and a job that migrates.
+    Django,
 }
 
 impl Application {
@@ -53,6 +57,7 @@ impl Application {
             Application::MongoDb => "mongodb",
             Application::LikeNextcloud => "nextcloud",
             Application::LikeImmich => "immich",
+            Application::Django => "django",
         }
     }
 
@@ -73,6 +78,7 @@ impl Application {
             Application::LikeNextcloud | Application::LikeImmich => {
                 &["server", "worker", "db", "redis"]
             }
+            Application::Django => &["web", "db"],
         }
     }
 
@@ -98,6 +104,7 @@ impl Application {
         self.images().iter().try_for_each(|image| image.import(lab))
     }
 
+    /// Returns the application's own image, and then those of its databases.
     fn images(self) -> &'static [Image] {
         match self {
             Application::WordPress => &[Image::WORDPRESS, Image::MARIADB],
@@ -108,6 +115,7 @@ impl Application {
             Application::LikeNextcloud | Application::LikeImmich => {
                 &[Image::UPLOADS, Image::POSTGRES, Image::REDIS]
             }
+            Application::Django => &[Image::DJANGO, Image::POSTGRES],
         }
     }
 

@@ -13,7 +13,7 @@ pub(super) struct Area {
     pub(super) labs: &'static [&'static str],
 }
 
-pub(super) static AREAS: [Area; 27] = [
+pub(super) static AREAS: [Area; 31] = [
     Area {
         name: "the Raft log",
         paths: &["actors/control/raft/", "proto/wire/", "proto/codec/"],
@@ -147,6 +147,46 @@ pub(super) static AREAS: [Area; 27] = [
             "the_problem_of_a_full_target_ends_once_it_has_room",
             "gitea_with_postgres_is_restored_whole",
         ],
+    },
+    Area {
+        name: "undoing deploys and deletions",
+        paths: &[
+            "/way_back",
+            "/new_code",
+            "/data/undo",
+            "/rollback/undo",
+            "/deploy/retirement",
+            "/retired_",
+            "actors/node/volumes/src/retired",
+        ],
+        labs: &[
+            "django_is_brought_back_with_its_data_on_two_of_three_hosts",
+            "wordpress_is_brought_back_on_one_host",
+        ],
+    },
+    Area {
+        name: "local backups",
+        paths: &["local_backup", "volumes/src/local", "volumes/core/src/local", "/backup/local"],
+        labs: &[
+            "etcd_on_three_hosts_elects_no_leader",
+            "etcd_on_one_host_elects_no_leader",
+            "a_volume_of_half_the_disk_is_left_out",
+            "a_filling_disk_loses_local_backups",
+            "release_0_9_keeps_its_old_retired_copies",
+        ],
+    },
+    Area {
+        name: "the undo of a deploy",
+        paths: &["/new_code", "/deploy/way_back", "/undo"],
+        labs: &[
+            "moved_data_returns_from_the_backup_on_its_old_host",
+            "an_undo_on_two_hosts_outlasts_killed_daemons",
+        ],
+    },
+    Area {
+        name: "retired deployments",
+        paths: &["/retired_deployment", "/retired_volumes", "/retired.rs", "/deploy/retirement"],
+        labs: &["a_host_that_was_down_during_a_deletion", "a_filling_disk_loses_local_backups"],
     },
     Area {
         name: "moves",

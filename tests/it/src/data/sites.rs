@@ -14,7 +14,7 @@ use jaco_lab::ledger::{Commit, Writer};
 use jaco_lab::{EngineRelease, LabOptions, until_every};
 use serde_json::{Value, json};
 
-pub use project::{Keys, Loss, Project, container_of};
+pub use project::{DIRECTORY, Keys, Loss, Project, container_of};
 
 use crate::cluster::builder::{Cluster, with_lab};
 use crate::run::Run;

@@ -1,12 +1,14 @@
 """`application_user.py PRODUCT HOST:PORT PASSWORD VERB` is the user `ann` of a site.
 
-PRODUCT is `wordpress`, `gitea`, `mediawiki`, or `pictures` or `notes` for the image `uploads`.
-Each write has a number, from which its kind and its content follow. The verbs are:
+PRODUCT is `wordpress`, `gitea`, `mediawiki`, `django`, or `pictures` or `notes` for the image
+`uploads`. The variable SITE_DOMAIN is the header `Host` of the requests. Each write has a number,
+from which its kind and its content follow. The verbs are:
 
 - `ping` succeeds if the application answers and reaches its database.
 - `prepare` creates what the writes need.
 - `write` writes at a steady rate until its input is closed, and prints as `ledger_writer.py` does.
-- `list` prints the number of each write that has a row, and after it what is wrong with its files.
+- `write-once NUMBER` makes that write.
+- `list` prints the number of each write that has a row, and after it what is wrong with it.
 - `create NUMBER` creates that repository again, and pushes to it. `delete NUMBER` deletes it.
 - `open-issues` is like `write` with issues of Gitea, which have no files. `issues` lists them.
 """
@@ -38,6 +40,7 @@ ISSUE_TIMEOUT_S = 5
 SIDE_PIXELS = 160
 
 PRODUCT, SERVER, PASSWORD, VERB = sys.argv[1:5]
+DOMAIN = os.environ["SITE_DOMAIN"]
 LOGIN = "Basic " + base64.b64encode(f"ann:{PASSWORD}".encode()).decode()
 
 # The number of a write, and a check of its files.
@@ -54,7 +57,7 @@ def request(method: str, path: str, body: bytes = b"", kind: str = "application/
         connection.connect()
         connection.sock.settimeout(ISSUE_TIMEOUT_S if VERB == "open-issues" else REPLY_TIMEOUT_S)
         login = {} if VERB == "ping" else {"Authorization": LOGIN}
-        connection.request(method, path, body, {"Content-Type": kind, **login})
+        connection.request(method, path, body, {"Host": DOMAIN, "Content-Type": kind, **login})
         response = connection.getresponse()
         content = response.read()
     finally:
@@ -104,8 +107,19 @@ def check_upload(number: int, url: str, *thumbnails: str) -> None:
             raise Refused(f"{thumbnail} is cut short")
 
 
+def caption(number: int) -> str:
+    return f"Picture number {number} of Ann"
+
+
+def check_upload_with_caption(number: int, text: str, url: str, *thumbnails: str) -> None:
+    # The files come first, so a complaint about the caption says that they are whole.
+    check_upload(number, url, *thumbnails)
+    if caption(number) not in text:
+        raise Refused(f"the upload {number} lacks its caption")
+
+
 class WordPress:
-    """Each write is an upload to the media library."""
+    """Each write is an upload to the media library, with a caption."""
 
     INTERVAL_S = 1.0
     PING = "/wp-admin/install.php"
@@ -115,7 +129,7 @@ class WordPress:
         get("/?rest_route=/wp/v2/users/me")
 
     def write(self, number: int) -> None:
-        upload(self.MEDIA, "file", number)
+        upload(self.MEDIA, "file", number, caption=caption(number))
 
     def rows(self) -> Iterator[Row]:
         for offset in itertools.count(step=100):
@@ -126,7 +140,27 @@ class WordPress:
                 number = int(row["title"]["rendered"])
                 sizes = row["media_details"].get("sizes") or {}
                 thumbnails = [size["source_url"] for name, size in sizes.items() if name != "full"]
-                yield number, partial(check_upload, number, row["source_url"], *thumbnails)
+                text, url = row["caption"]["rendered"], row["source_url"]
+                yield number, partial(check_upload_with_caption, number, text, url, *thumbnails)
+
+
+class Django:
+    """Each write is an upload to the gallery, with a caption."""
+
+    INTERVAL_S = 1.0
+    PING = "/uploads"
+
+    def prepare(self) -> None:
+        get("/uploads")
+
+    def write(self, number: int) -> None:
+        upload("/uploads", "file", number, caption=caption(number))
+
+    def rows(self) -> Iterator[Row]:
+        for row in get("/uploads"):
+            number = int(row["file"].removeprefix("pictures/").removesuffix(".png"))
+            text, url = row.get("caption", ""), f"/media/{row['file']}"
+            yield number, partial(check_upload_with_caption, number, text, url)
 
 
 class MediaWiki:
@@ -291,7 +325,7 @@ class Gitea:
         return output
 
 
-Site = WordPress | MediaWiki | Pictures | Notes | Gitea
+Site = WordPress | Django | MediaWiki | Pictures | Notes | Gitea
 
 
 def write_steadily(write: Callable[[int], None], interval_s: float) -> None:
@@ -322,6 +356,7 @@ def list_rows(site: Site) -> None:
 def main(directory: str) -> None:
     products: dict[str, Callable[[], Site]] = {
         "wordpress": WordPress,
+        "django": Django,
         "gitea": partial(Gitea, directory),
         "mediawiki": MediaWiki,
         "pictures": Pictures,
@@ -334,6 +369,8 @@ def main(directory: str) -> None:
         site.prepare()
     elif VERB == "write":
         write_steadily(site.write, site.INTERVAL_S)
+    elif VERB == "write-once":
+        site.write(int(sys.argv[5]))
     elif VERB == "open-issues" and isinstance(site, Gitea):
         write_steadily(site.open_issue, site.INTERVAL_S)
     elif VERB == "issues" and isinstance(site, Gitea):

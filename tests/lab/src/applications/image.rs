@@ -19,10 +19,10 @@ const BUILD_SCRIPT: &str = "images/build.sh";
 /// The settings of each image with Apache.
 const APACHE_SETTINGS: &str = "images/apache.conf";
 
-/// The packages of Debian 12 from which the recipes take their files.
+/// The packages of Debian 12 from which a recipe takes its files, unless it has its own list.
 const PACKAGES: &str = "images/packages.txt";
 
-/// The recipe of each [`StockPostgres`](super::StockPostgres), which has its own list of packages.
+/// The recipe of each [`StockPostgres`](super::StockPostgres).
 const STOCK_POSTGRES: &str = "stock-postgres";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +44,7 @@ impl Image {
     pub(super) const MONGO: Image = Image::new("mongo", "mongo:8");
     pub(super) const REDIS: Image = Image::new("redis", "redis:7");
     pub(super) const UPLOADS: Image = Image::new("uploads", "uploads:1");
+    pub(super) const DJANGO: Image = Image::new("django", "gallery:1");
 
     const fn new(recipe: &'static str, tag: &'static str) -> Image {
         Image { recipe, tag, servers: &[] }
@@ -51,6 +52,10 @@ impl Image {
 
     pub(super) fn stock_postgres(tag: &'static str, servers: &'static [&'static str]) -> Image {
         Image { recipe: STOCK_POSTGRES, tag, servers }
+    }
+
+    pub(super) fn tag(self) -> &'static str {
+        self.tag
     }
 
     pub(super) fn import(self, lab: &Lab) -> Result<()> {
@@ -113,10 +118,8 @@ impl Image {
     }
 
     fn package_list(self) -> PathBuf {
-        if self.recipe == STOCK_POSTGRES {
-            return source("images").join(self.recipe).join("packages.txt");
-        }
-        source(PACKAGES)
+        let own = source("images").join(self.recipe).join("packages.txt");
+        if own.is_file() { own } else { source(PACKAGES) }
     }
 }
 

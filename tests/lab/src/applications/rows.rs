@@ -13,7 +13,7 @@ use crate::ledger::{Commit, Entries};
 pub struct Rows {
     application: Application,
     whole: Entries,
-    /// The rows whose files are missing or wrong, with the application's answer.
+    /// The rows whose files or captions are missing or wrong, with the application's answer.
     broken: BTreeMap<u64, String>,
 }
 
@@ -48,6 +48,20 @@ impl Rows {
     pub fn check_all(&self, writes: &[Commit]) -> Result<()> {
         let missing = Vec::from_iter(self.whole.missing(writes).iter().map(|write| write.number));
         ensure!(missing.is_empty(), "the writes {missing:?} are lost; broken: {:#?}", self.broken);
+        Ok(())
+    }
+
+    /// Fails unless exactly these writes have a row, and each damaged one has the `symptom`.
+    pub fn check_exactly(&self, whole: &[u64], damaged: &[u64], symptom: &str) -> Result<()> {
+        let is_expected = self.whole == Entries::from_iter(whole.iter().copied())
+            && self.broken.len() == damaged.len()
+            && damaged.iter().all(|number| {
+                self.broken.get(number).is_some_and(|answer| answer.contains(symptom))
+            });
+        ensure!(
+            is_expected,
+            "{whole:?} should be whole and {damaged:?} have {symptom:?}, but the site has {self:?}"
+        );
         Ok(())
     }
 

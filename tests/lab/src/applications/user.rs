@@ -1,4 +1,4 @@
-//! The user of an application, who reaches it only by its published port.
+//! The user of an application, who reaches it only by its published port or its route.
 
 use std::net::{IpAddr, SocketAddr};
 use std::process::Command;
@@ -22,6 +22,8 @@ pub struct User {
     application: Application,
     host: Host,
     address: IpAddr,
+    /// The domain of a route without TLS, which the user takes instead of the published port.
+    domain: Option<&'static str>,
     /// Empty before the installation.
     password: String,
 }
@@ -30,7 +32,13 @@ impl User {
     /// Returns a user on `host` of the application at `address`.
     #[must_use]
     pub fn new(application: Application, host: Host, address: IpAddr) -> User {
-        User { application, host, address, password: String::new() }
+        User { application, host, address, domain: None, password: String::new() }
+    }
+
+    /// Makes the user visit the route of this domain over plain HTTP.
+    #[must_use]
+    pub fn with_domain(self, domain: &'static str) -> User {
+        User { domain: Some(domain), ..self }
     }
 
     /// Waits until the application answers, and reaches its database.
@@ -57,6 +65,11 @@ impl User {
     /// once a second. Dropping the writer waits for its last write.
     pub fn write(&self) -> Result<Writer> {
         Writer::start(self.command("write"))
+    }
+
+    /// Makes the write with this number. The error has the application's answer.
+    pub fn write_once(&self, number: u64) -> Result<()> {
+        run(self.command("write-once").arg(number.to_string()))
     }
 
     /// Lists the writes that the application has, and fetches their files. No writer may run.
@@ -91,10 +104,13 @@ impl User {
             Application::MediaWiki => ("mediawiki", 8080),
             Application::MongoDb => ("notes", 8080),
             Application::LikeNextcloud | Application::LikeImmich => ("pictures", 8080),
+            Application::Django => ("django", 8000),
         };
+        let port = if self.domain.is_some() { 80 } else { port };
         let server = SocketAddr::new(self.address, port).to_string();
         let mut python = self.host.command(PYTHON);
         python.arg(source("application_user.py")).args([product, &server, &self.password, verb]);
+        python.env("SITE_DOMAIN", self.domain.unwrap_or(&server));
         python
     }
 }

@@ -18,7 +18,7 @@ use crate::run::Run;
 use crate::{Cluster, Node};
 
 /// The checkout, which only the first node has.
-const DIRECTORY: &str = "/srv/site";
+pub const DIRECTORY: &str = "/srv/site";
 
 /// Timeout for the first copy of a volume, which may have hundreds of thousands of files.
 const FIRST_COPY_TIMEOUT: Duration = Duration::from_mins(20);
