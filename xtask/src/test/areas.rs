@@ -13,7 +13,7 @@ pub(super) struct Area {
     pub(super) labs: &'static [&'static str],
 }
 
-pub(super) static AREAS: [Area; 31] = [
+pub(super) static AREAS: [Area; 30] = [
     Area {
         name: "the Raft log",
         paths: &["actors/control/raft/", "proto/wire/", "proto/codec/"],
@@ -149,22 +149,6 @@ pub(super) static AREAS: [Area; 31] = [
         ],
     },
     Area {
-        name: "undoing deploys and deletions",
-        paths: &[
-            "/way_back",
-            "/new_code",
-            "/data/undo",
-            "/rollback/undo",
-            "/deploy/retirement",
-            "/retired_",
-            "actors/node/volumes/src/retired",
-        ],
-        labs: &[
-            "django_is_brought_back_with_its_data_on_two_of_three_hosts",
-            "wordpress_is_brought_back_on_one_host",
-        ],
-    },
-    Area {
         name: "local backups",
         paths: &["local_backup", "volumes/src/local", "volumes/core/src/local", "/backup/local"],
         labs: &[
@@ -181,12 +165,17 @@ pub(super) static AREAS: [Area; 31] = [
         labs: &[
             "moved_data_returns_from_the_backup_on_its_old_host",
             "an_undo_on_two_hosts_outlasts_killed_daemons",
+            "django_is_brought_back_with_its_data_on_two_of_three_hosts",
         ],
     },
     Area {
         name: "retired deployments",
         paths: &["/retired_deployment", "/retired_volumes", "/retired.rs", "/deploy/retirement"],
-        labs: &["a_host_that_was_down_during_a_deletion", "a_filling_disk_loses_local_backups"],
+        labs: &[
+            "a_host_that_was_down_during_a_deletion",
+            "a_filling_disk_loses_local_backups",
+            "wordpress_is_brought_back_on_one_host",
+        ],
     },
     Area {
         name: "moves",
