@@ -105,6 +105,7 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
         Task::Retain { repository, backups, may_repack } => {
             backup::local::retain(daemon, &repository, &backups, may_repack).map(done)
         }
+        Task::RemoveSpools { group, work } => backup::local::remove_spools(&group, &work).map(done),
         Task::List(repository) => catalog::list(daemon, &repository).map(Outcome::Listed),
         Task::Check(repository) => catalog::check(daemon, &repository).map(Outcome::Listed),
         Task::Restore(task) => {

@@ -98,8 +98,9 @@ pub enum OmissionReason {
     PerReplica,
     External,
     OutsideProject,
-    /// It is the project's directory, or one with its source code. A restore must never replace that.
-    SourceCode,
+    /// This path is the project's directory, or seems to have its source code. A restore must never
+    /// replace that. The other data of its services is not concerned.
+    SourceCode(String),
     Hooks,
     /// Its `capture` has this name, and allows no plain pause.
     Capture(String),
@@ -110,6 +111,10 @@ pub enum OmissionReason {
     },
     DiskFull,
     PauseTooLong,
+    /// The repository lacks this many of its bytes, and a deploy cannot wait for those.
+    TooMuchNew {
+        size: u64,
+    },
     Failed(Fault),
 }
 
@@ -118,7 +123,7 @@ impl OmissionReason {
     /// lasting data, or the user has said that it needs no backup.
     pub fn is_harmless(&self) -> bool {
         use OmissionReason::{Disposable, Global, SourceCode, TurnedOff};
-        matches!(self, TurnedOff | Global | Disposable | SourceCode)
+        matches!(self, TurnedOff | Global | Disposable | SourceCode(_))
     }
 }
 
@@ -134,9 +139,11 @@ impl fmt::Display for OmissionReason {
             OmissionReason::OutsideProject => {
                 f.write_str("it writes to a host directory outside the project")
             }
-            OmissionReason::SourceCode => {
-                f.write_str("it mounts the project's own files, which no restore may replace")
-            }
+            OmissionReason::SourceCode(path) => write!(
+                f,
+                "{path} counts as source code, which no restore may replace (only that directory is \
+                 left out)"
+            ),
             OmissionReason::Hooks => f.write_str("its backups need hooks"),
             OmissionReason::Capture(name) => write!(f, "it has `capture: {name}`"),
             OmissionReason::OverBudget { size, budget } => write!(
@@ -149,6 +156,11 @@ impl fmt::Display for OmissionReason {
             OmissionReason::PauseTooLong => {
                 write!(f, "it would have to be paused for more than {LOCAL_MAX_PAUSE}")
             }
+            OmissionReason::TooMuchNew { size } => write!(
+                f,
+                "{} of it have no backup yet, which is too much to store during a deploy",
+                ByteSize(*size)
+            ),
             OmissionReason::Failed(fault) => write!(f, "its backup has failed: {}", fault.message),
         }
     }

@@ -81,6 +81,8 @@ pub enum NoBackup {
     Interrupted,
     /// A container that an earlier revision had released has started meanwhile.
     CodeHasRun,
+    /// The node was storing more of the data than a deploy can wait for, and has gone on with that.
+    LengthyBackup,
     /// The node has left all data out.
     Omitted(Vec<Omission>),
     Failed(Fault),
@@ -96,6 +98,9 @@ impl fmt::Display for NoBackup {
             NoBackup::Superseded => f.write_str("a later revision came first"),
             NoBackup::Interrupted => f.write_str("other work on the data came first"),
             NoBackup::CodeHasRun => f.write_str("the new code had started already"),
+            NoBackup::LengthyBackup => {
+                f.write_str("a long backup of the same data was still under way")
+            }
             NoBackup::Omitted(omissions) => match omissions.first() {
                 Some(omission) => omission.reason.fmt(f),
                 None => f.write_str("its host had no data yet"),

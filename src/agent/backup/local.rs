@@ -1,14 +1,15 @@
-//! The tasks that only local backups need: the estimate before one, and the prune that frees space at once.
+//! The tasks that only local backups need: the estimate before one, and the removals that free space at once.
 
 use super::limit_processors;
 use super::maintenance::{prune_with, remove_snapshot};
 use crate::daemon::Daemon;
-use crate::point::{Part, disk_use, unreadable};
+use crate::point::{Part, ScratchDirectory, disk_use, unreadable};
 use crate::repository::Opened;
 use jaco_model::Fault;
 use jaco_wire::agent::{BackUpTask, PartEstimate, Repository};
 use rustic_core::{FileType, LimitOption, PruneOptions};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 /// A file that has changed within this time is expected to change again before the pause.
 const BUSY_WITHIN_NS: i128 = 10_000_000_000;
@@ -42,6 +43,10 @@ fn estimate_only_place(task: &BackUpTask) -> Result<PartEstimate, Fault> {
         }
     }
     Ok(estimate)
+}
+
+pub(crate) fn remove_spools(group: &str, work: &[PathBuf]) -> Result<(), Fault> {
+    work.iter().try_for_each(|directory| ScratchDirectory::remove_stale(directory, group))
 }
 
 /// The snapshots go first and the packs last, so the kept backups stay whole if the agent is killed.

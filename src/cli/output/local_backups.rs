@@ -96,6 +96,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_status_never_passes_for_protection_and_names_what_is_left_out() {
+        let mut view = LocalBackupsView::default();
+        view.left_out.push(OmissionView {
+            services: vec!["db".to_owned()],
+            reason: "it is so".to_owned(),
+            found_by_host: false,
+        });
+        assert_eq!(status(&view), "none; without the data of db, because it is so");
+        view.enabled = true;
+        for (last_backup, lead) in [(None, "none yet; "), (Some("noon"), "the last is of noon, ")] {
+            view.last_backup = last_backup.map(str::to_owned);
+            let line = status(&view);
+            assert!(line.starts_with(lead) && line.contains("no protection against"), "{line}");
+        }
+    }
+
+    #[test]
     fn the_end_of_an_apply_names_only_what_the_manifest_does_not_explain() {
         let omission = |service: &str, found_by_host| OmissionView {
             services: vec![service.to_owned()],

@@ -249,9 +249,11 @@ async fn await_result(
 /// Returns the code of the error if the agent of a task dies.
 fn failure_code(task: &Task) -> ErrorCode {
     match task {
-        Task::BackUp(_) | Task::BackUpFrequently(..) | Task::Estimate(_) | Task::Retain { .. } => {
-            ErrorCode::BackupFailed
-        }
+        Task::BackUp(_)
+        | Task::BackUpFrequently(..)
+        | Task::Estimate(_)
+        | Task::Retain { .. }
+        | Task::RemoveSpools { .. } => ErrorCode::BackupFailed,
         Task::Serve { .. } => ErrorCode::TargetUnavailable,
         // A move starts another agent after an error with this code.
         Task::Send(_)

@@ -11,7 +11,7 @@ pub(crate) use stores::{ServeLocalBackups, Writing, repository};
 
 use crate::agent::{Agent, Mounts};
 use crate::volumes::{Volumes, cluster_id};
-use crate::{backup, retired};
+use crate::{backup, retired, standbys};
 use futures_util::StreamExt;
 use futures_util::future::{AbortHandle, abortable};
 use futures_util::stream::FuturesUnordered;
@@ -21,7 +21,8 @@ use jaco_model::new_code::{DeployBackup, NoBackup};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, level};
 use jaco_state::State;
 use jaco_volumes_core::{
-    LocalPlan, LocalPlanner, LocalRoom, LocalWork, Upkeep, next_upkeep, removal_for_room,
+    LocalPlan, LocalPlanner, LocalRoom, LocalStore, LocalWork, SteadyClock, Upkeep, next_upkeep,
+    removal_for_room,
 };
 use jaco_wire::agent::Task;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,12 @@ use tokio::time::{sleep, timeout};
 
 /// The time between two looks at the disk, while the store has anything.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The longest wait for a current state before the first removal.
+const CATCH_UP_MAX: Duration = Duration::from_mins(1);
+
+/// The wait before the first removal on a host that is no member. It may be starting or rejoining.
+const STRAYS_REST: Duration = Duration::from_mins(10);
 
 /// The wait before reports that the state has refused are repeated.
 const REFUSED_REST: Duration = Duration::from_hours(1);
@@ -55,7 +62,7 @@ pub(crate) async fn run(volumes: &Volumes) -> ! {
         };
         tokio::select! {
             () = until_membership_changes(volumes, member.as_ref()) => {}
-            never = keep_up(volumes) => match never {},
+            never = keep_up(volumes, member.is_some()) => match never {},
             () = as_member => {}
         }
     }
@@ -100,9 +107,13 @@ async fn start_work(volumes: &Volumes, me: &NodeId) -> ! {
         let state = states.borrow_and_update().clone();
         let running = BTreeSet::from_iter(handles.keys().cloned());
         let now = volumes.cluster.now();
-        let LocalPlan { cancel, start, wait } =
+        let LocalPlan { cancel, start, decline, wait } =
             planner.plan(&state, me, &stores.borrow_and_update(), &running, now);
         drop(state);
+        for request in decline {
+            let outcome = DeployBackup::Missing(NoBackup::LengthyBackup);
+            volumes.local.store.send_modify(|store| _ = store.outcomes.insert(request, outcome));
+        }
         for work in start {
             let (job, handle) = abortable(perform(volumes, work.clone()));
             handles.insert(work.clone(), handle);
@@ -172,6 +183,12 @@ async fn prune(volumes: &Volumes, key: &RepositoryKey) -> Result<(), Fault> {
     // A prune that waited for a reader would keep all later readers waiting.
     let Ok(_exclusive) = local.lock(key).try_write_owned() else { return Ok(()) };
     let Some(record) = local.record(key) else { return Ok(()) };
+    if !record.spooled_volumes.is_empty() {
+        backup::local::remove_spools(volumes, key, &record.spooled_volumes).await?;
+    }
+    if !record.is_prunable(volumes.cluster.now()) {
+        return Ok(());
+    }
     let disk = local.disk().await?;
     let room = LocalRoom::free(&local.store.borrow(), disk);
     let task = Task::Retain {
@@ -193,20 +210,31 @@ async fn prune(volumes: &Volumes, key: &RepositoryKey) -> Result<(), Fault> {
     pruned.map(drop)
 }
 
-async fn keep_up(volumes: &Volumes) -> ! {
+async fn keep_up(volumes: &Volumes, is_member: bool) -> ! {
     let local = &volumes.local;
     let mut stores = local.store.subscribe();
+    let mut clock = SteadyClock::default();
+    let has_any = |store: &LocalStore| !store.records.is_empty() || !store.strays.is_empty();
+    drop(stores.wait_for(has_any).await);
+    // Until a starting daemon has its state, live repositories look like those that go first for room.
+    if is_member {
+        let _ = timeout(CATCH_UP_MAX, until_current(volumes)).await;
+    } else {
+        sleep(STRAYS_REST).await;
+    }
     let has_erased = |state: &State| {
         let mut erased = state.local_repositories.values().filter(|copy| copy.is_erased);
         erased.any(|copy| local.store.borrow().records.contains_key(&copy.key))
     };
     loop {
-        drop(stores.wait_for(|store| !store.records.is_empty() || !store.strays.is_empty()).await);
+        drop(stores.wait_for(has_any).await);
         // Without the size of the disk, the budget is unknown, and nothing is written either.
         while let Ok(disk) = local.disk().await {
             let state = volumes.state();
             let is_in_use = |key: &RepositoryKey| local.lock(key).try_write().is_err();
             let now = volumes.cluster.now();
+            let is_steady = clock.observe(now, standbys::now());
+            local.change_quietly(|store| store.doubts_clock = !is_steady);
             let step = next_upkeep(&state, &local.store.borrow(), disk, is_in_use, now);
             let Some(step) = step else { break };
             // Retired volumes go before the backups of a deployment that lives.
@@ -220,6 +248,16 @@ async fn keep_up(volumes: &Volumes) -> ! {
         // This bounds the rate of a step that cannot be performed.
         sleep(Duration::from_secs(1)).await;
         let _ = timeout(UPKEEP_INTERVAL, volumes.until(has_erased)).await;
+    }
+}
+
+async fn until_current(volumes: &Volumes) {
+    loop {
+        if let Ok(index) = volumes.cluster.read_index().await {
+            volumes.until(|state| state.applied_index >= index).await;
+            return;
+        }
+        sleep(Duration::from_secs(1)).await;
     }
 }
 

@@ -28,6 +28,11 @@ pub enum Task {
         /// Also rewrite packs that are partly unused, which takes room for a while.
         may_repack: bool,
     },
+    /// Removes the spools that a killed agent of `group` has left in these work directories.
+    RemoveSpools {
+        group: String,
+        work: Vec<PathBuf>,
+    },
     /// Lists the backups of a repository.
     List(Repository),
     /// Like [`Task::List`], after reading all data.

@@ -150,6 +150,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_spools_of_a_local_backup_share_their_limit() {
+        let work = tempfile::tempdir().unwrap();
+        let limits = LocalLimits { spool_bytes: 100, wal_bytes: 0, full_percent: 100 };
+        let allowance = Some(Arc::new(Allowance::new(limits)));
+        let create = || Directory::create(work.path(), "shop").unwrap().within(allowance.clone());
+        assert_eq!(create().check_room(60), Ok(()));
+        assert_eq!(create().check_room(60).unwrap_err().code, ErrorCode::NoSpace);
+    }
+
+    #[test]
     fn only_work_that_passes_nine_tenths_of_the_disk_fails() {
         assert_eq!(check_bytes(800, 200, 100, FULL_PERCENT), Ok(()));
         assert_eq!(check_bytes(800, 200, 101, FULL_PERCENT).unwrap_err().code, ErrorCode::NoSpace);

@@ -28,6 +28,11 @@ impl ScratchVolume {
         &self.name
     }
 
+    /// Returns the owner under which [`Engine::ensure_work_volume`] finds it.
+    pub fn owner(&self) -> &str {
+        &self.owner
+    }
+
     /// Returns the directory of its files on the host.
     pub async fn host_path(&self) -> Result<String, EngineFault> {
         match self.engine.volume_layout(&self.name).await? {

@@ -58,8 +58,8 @@ pub use frequent::{
 pub use freshness::{AgeNote, Freshness};
 pub use local::{
     Admission, Demand, Disk, LocalAttempt, LocalPlan, LocalPlanner, LocalRecord, LocalRoom,
-    LocalStore, LocalSubject, LocalTimes, LocalWork, Stray, Upkeep, is_being_replaced, next_upkeep,
-    removal_for_room,
+    LocalStore, LocalSubject, LocalTimes, LocalWork, SteadyClock, Stray, Upkeep, is_being_replaced,
+    next_upkeep, removal_for_room,
 };
 pub use mover::{MoveStep, Mover};
 pub use pauses::{PausePurpose, Pauses, Share, SuspendedCheck};

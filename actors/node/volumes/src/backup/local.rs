@@ -2,26 +2,28 @@
 
 use super::session::{BackupSession, SessionWork};
 use super::{Results, places, plain_task};
-use crate::agent::{IdleAgent, Mounts, unexpected};
+use crate::agent::{Agent, IdleAgent, Mounts, unexpected};
 use crate::local::{LocalBackups, Writing, repository};
 use crate::parts::{self, Found};
 use crate::pauses::refusal_of_backup;
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift_of};
+use jaco_agents::engine_fault;
 use jaco_model::entity::{Coverage, GroupKey, Part};
 use jaco_model::local_backup::{OmissionReason, RepositoryKey};
 use jaco_model::new_code::NewCode;
 use jaco_model::{ErrorCode, Fault};
-use jaco_runtime::Engine;
+use jaco_runtime::{AgentSource, Engine, ScratchVolume, VolumeLayout};
 use jaco_state::{DataGroup, State};
 use jaco_targets::Patience;
 use jaco_volumes_core::{
-    Admission, LocalAttempt, LocalRecord, LocalRoom, PausePurpose, is_being_replaced,
+    Admission, LocalAttempt, LocalRecord, LocalRoom, LocalSubject, PausePurpose, is_being_replaced,
     removal_for_room,
 };
 use jaco_wire::agent::{
     BackUpTask, FrequentOptions, MaintenanceLevel, Outcome, PartEstimate, Place, Task,
 };
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A history of PostgreSQL ends at night once its WAL exceeds both this and the database.
@@ -70,6 +72,38 @@ pub(crate) async fn run(
         local.store.send_modify(|store| _ = store.outcomes.insert((name, request), outcome));
     }
     Ok(())
+}
+
+/// Removes the spools that a killed agent may have left beside these volumes. The caller has the
+/// repository alone.
+pub(crate) async fn remove_spools(
+    volumes: &Volumes,
+    key: &RepositoryKey,
+    spooled: &BTreeSet<String>,
+) -> Result<(), Fault> {
+    let engine = volumes.engine().await?;
+    let mut mounts = Mounts::default();
+    let mut work = Vec::new();
+    for volume in spooled {
+        let layout = engine.volume_layout(volume).await.map_err(engine_fault)?;
+        if let Some(VolumeLayout::Below(above)) = layout {
+            work.push(mounts.writable(AgentSource::Path(above)).join(places::WORK));
+        }
+    }
+    if !work.is_empty() {
+        let task = Task::RemoveSpools { group: spool_name(key), work };
+        Agent::start(volumes, mounts, task).await?.run(None, &()).await?;
+    }
+    volumes.local.save(key, |record| record.spooled_volumes.clear()).await
+}
+
+/// Names the spools, which no other capture therefore shares.
+fn spool_name(key: &RepositoryKey) -> String {
+    format!("{}/@local", key.deployment)
+}
+
+fn has_spool_beside(found: &Found) -> bool {
+    matches!(found.layout, Some(VolumeLayout::Below(_)))
 }
 
 fn state_to_back_up(
@@ -134,9 +168,7 @@ impl Job<'_> {
             return Ok(());
         }
         let mut mounts = Mounts::default();
-        let project = GroupKey::of_project(key.deployment.clone());
-        let mut places =
-            places::mount(&engine, state, &project, &self.name(), &parts, &mut mounts).await?;
+        let (mut places, _scratch) = self.mount(&engine, &parts, &mut mounts).await?;
         let store = volumes.open_local_to_write(key, Writing::Backup).await?;
         let estimate = Task::Estimate(self.task(&engine, &attempt.groups(), places.clone()).await?);
         let agent = IdleAgent::start(volumes, mounts, &estimate).await?;
@@ -173,10 +205,40 @@ impl Job<'_> {
             patience: &Patience::brief(),
             results,
         };
+        let turns =
+            if is_deploy { None } else { LocalSubject::find(state, &key.node, &key.deployment) };
         let session = BackupSession::new(volumes, work, task.now)
-            .limited(attempt.pauses_left(), admission.limits.wal_bytes);
+            .limited(attempt.pauses_left(), admission.limits.wal_bytes)
+            .taking_turns(turns);
+        let beside = parts.iter().filter(|found| has_spool_beside(found));
+        let spooled = BTreeSet::from_iter(beside.map(|found| found.source.clone()));
+        volumes.local.save(key, |record| record.spooled_volumes.extend(spooled.clone())).await?;
         let agent = agent.assign(Task::BackUpFrequently(task, options)).await?;
-        session.serve(agent, &*store).await.map(drop)
+        session.serve(agent, &*store).await?;
+        // The end of the attempt stores this.
+        volumes.local.change_quietly(|store| {
+            if let Some(record) = store.records.get_mut(key) {
+                record.spooled_volumes.retain(|volume| !spooled.contains(volume));
+            }
+        });
+        Ok(())
+    }
+
+    /// Returns a volume too if a part has no room for a spool beside it. It ends with the round.
+    async fn mount(
+        &self,
+        engine: &Engine,
+        parts: &[Found],
+        mounts: &mut Mounts,
+    ) -> Result<(Vec<Place>, Option<ScratchVolume>), Fault> {
+        let mut scratch = None;
+        if !parts.iter().all(has_spool_beside) {
+            scratch = Some(ScratchVolume::create(engine).await.map_err(engine_fault)?);
+        }
+        let owner = scratch.as_ref().map_or("", ScratchVolume::owner);
+        let project = GroupKey::of_project(self.key.deployment.clone());
+        let places = places::mount(engine, self.state, &project, owner, parts, mounts).await?;
+        Ok((places, scratch))
     }
 
     /// Looks each group up by itself, so that a missing volume costs only its own group the backup.
@@ -206,6 +268,9 @@ impl Job<'_> {
         let admission = attempt.admit(room);
         local.change_quietly(|store| {
             store.reserved.insert(self.key.clone(), admission.work_bytes());
+            if attempt.is_lengthy() {
+                store.lengthy.insert(self.key.clone());
+            }
         });
         let reservation = Reservation(local, self.key);
         loop {
@@ -233,7 +298,7 @@ impl Job<'_> {
             volumes.local.record(key).is_some_and(|record| !record.repository.backups.is_empty());
         let now = volumes.cluster.now();
         let mut task = plain_task(state, &joined, repository(must_exist), places, shift, now);
-        task.group = self.name();
+        task.group = spool_name(key);
         for group in groups {
             for service in &group.services {
                 let specs = group.backup.iter().chain(group.member_backups.get(service));
@@ -246,11 +311,6 @@ impl Job<'_> {
 
     fn joined(&self, groups: &[DataGroup]) -> DataGroup {
         self.state.joined_group(&self.key.deployment, &Vec::from_iter(groups))
-    }
-
-    /// Names the spools and the work volume, which no other capture therefore shares.
-    fn name(&self) -> String {
-        format!("{}/@local", self.key.deployment)
     }
 }
 
@@ -273,6 +333,9 @@ fn note_estimates(
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        self.0.change_quietly(|store| _ = store.reserved.remove(self.1));
+        self.0.change_quietly(|store| {
+            store.reserved.remove(self.1);
+            store.lengthy.remove(self.1);
+        });
     }
 }

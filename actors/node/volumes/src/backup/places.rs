@@ -12,7 +12,7 @@ use jaco_wire::agent::Place;
 use std::collections::BTreeMap;
 
 /// The directory of the work files, beside a volume's own.
-const WORK: &str = "jaco-work";
+pub(super) const WORK: &str = "jaco-work";
 
 /// Mounts the parts, and the work volume of `work_owner` if one of them has no room for work files beside it.
 pub(super) async fn mount(

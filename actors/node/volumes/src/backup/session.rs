@@ -15,10 +15,11 @@ use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_runtime::CommandOutput;
 use jaco_state::DataGroup;
 use jaco_targets::{Patience, Store};
-use jaco_volumes_core::PausePurpose;
+use jaco_volumes_core::{LocalSubject, PausePurpose};
 use jaco_wire::agent::{Answer, Outcome, Request, Source};
 use std::sync::atomic::Ordering;
 use tokio::sync::{Mutex, watch};
+use tokio::time::sleep;
 
 /// The backup that a session serves.
 pub(super) struct SessionWork<'a> {
@@ -46,6 +47,8 @@ pub(super) struct BackupSession<'a> {
     pauses_max: u32,
     /// For the WAL that PostgreSQL retains during a base backup.
     wal_bytes_max: u64,
+    /// Set if each pause waits for this node's turn.
+    turns: Option<LocalSubject>,
 }
 
 /// The instant that a backup shows.
@@ -76,11 +79,16 @@ impl<'a> BackupSession<'a> {
             server: QueriedServer::default(),
             pauses_max: u32::MAX,
             wal_bytes_max: u64::MAX,
+            turns: None,
         }
     }
 
     pub(super) fn limited(self, pauses_max: u32, wal_bytes_max: u64) -> BackupSession<'a> {
         BackupSession { pauses_max, wal_bytes_max, ..self }
+    }
+
+    pub(super) fn taking_turns(self, turns: Option<LocalSubject>) -> BackupSession<'a> {
+        BackupSession { turns, ..self }
     }
 
     /// Answers the agent until its task ends.
@@ -112,6 +120,9 @@ impl<'a> BackupSession<'a> {
         let SessionWork { group, parts, purpose, results, .. } = self.work;
         if results.n_pauses.load(Ordering::Relaxed) >= self.pauses_max {
             return Err(Fault::new(ErrorCode::PauseTooLong, "the backup needs too many pauses"));
+        }
+        if let Some(turns) = &self.turns {
+            sleep(turns.wait_before_pause(self.volumes.cluster.now()).std()).await;
         }
         let hold = match changed {
             Some(changed) => {

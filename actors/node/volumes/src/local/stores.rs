@@ -210,3 +210,58 @@ impl Store for ReadOnly {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::local_backup::Incarnation;
+    use jaco_volumes_core::LocalRecord;
+    use std::path::Path;
+
+    /// Returns a store whose one repository has used up the budget.
+    fn spent(directory: &Path) -> (Arc<dyn Store>, Arc<LocalBackups>, RepositoryKey) {
+        let local = Arc::new(LocalBackups::new(directory));
+        let key = RepositoryKey {
+            deployment: "shop".into(),
+            incarnation: Incarnation(1),
+            node: "a".into(),
+        };
+        let record = LocalRecord { bytes: 1 << 60, ..LocalRecord::new(key.clone()) };
+        local.change_quietly(|store| _ = store.records.insert(key.clone(), record));
+        (Directory::open(directory).unwrap().into_store(), local, key)
+    }
+
+    async fn write(store: &dyn Store, path: &str) -> Option<ErrorCode> {
+        let request = StoreRequest::Write { path: path.to_owned() };
+        store.call(request, Bytes::from_static(b"new")).await.err().map(|fault| fault.code)
+    }
+
+    #[tokio::test]
+    async fn a_backup_writes_nothing_beyond_the_budget_or_after_an_eviction() {
+        let directory = tempfile::tempdir().unwrap();
+        let (files, local, key) = spent(directory.path());
+        let store = Guarded { files, local: local.clone(), key, writing: Writing::Backup };
+        assert_eq!(write(&store, "config").await, Some(ErrorCode::NoSpace));
+        local.change_quietly(|store| store.records.clear());
+        assert_eq!(write(&store, "config").await, Some(ErrorCode::TargetMissing));
+        assert!(!directory.path().join("config").exists());
+    }
+
+    #[tokio::test]
+    async fn a_reader_changes_no_file_and_can_only_note_damage() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("config");
+        std::fs::write(&config, "old").unwrap();
+        let (files, local, key) = spent(directory.path());
+        let shared = local.lock(&key).read_owned().await;
+        let store = ReadOnly { files, local: local.clone(), key: key.clone(), _shared: shared };
+        assert_eq!(write(&store, "config").await, Some(ErrorCode::ValidationFailed));
+        let remove = StoreRequest::Remove { path: "config".to_owned() };
+        assert!(store.call(remove, Bytes::new()).await.is_err());
+        assert_eq!(std::fs::read(&config).unwrap(), b"old");
+
+        assert_eq!(write(&store, "jaco-damage/ab").await, None);
+        assert!(local.record(&key).unwrap().is_damaged);
+        assert!(local.lock(&key).try_write().is_err(), "a prune waits for the reader");
+    }
+}

@@ -41,3 +41,15 @@ fn an_estimate_omits_holes_links_and_excluded_files_and_outlasts_a_missing_part(
     let [Err(_), Ok(estimate)] = &estimates[..] else { panic!("{estimates:?}") };
     assert_eq!(estimate.size, 1 << 20);
 }
+
+#[test]
+fn only_the_spools_of_the_named_backup_are_removed() {
+    let site = Site::new();
+    let spools = ["spool-shop%2F@local", "spool-shop%2Fdb"].map(|name| site.work().join(name));
+    for spool in &spools {
+        fs::create_dir_all(spool.join("1")).unwrap();
+    }
+    let work = vec![site.data.join("absent"), site.work()];
+    site.daemon.run(Task::RemoveSpools { group: "shop/@local".to_owned(), work }).unwrap();
+    assert_eq!(spools.map(|spool| spool.exists()), [false, true]);
+}

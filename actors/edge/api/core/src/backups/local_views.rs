@@ -25,9 +25,7 @@ pub fn status(state: &State, name: &DeploymentName) -> Option<LocalBackupsView> 
     if state.feature_level() < level::LOCAL_BACKUPS {
         return None;
     }
-    let mut data = state.local_data(name);
-    // Source code is no data, and to name its service would deny the backups of that one's volumes.
-    data.retain(|own| own.omission != Some(OmissionReason::SourceCode));
+    let data = state.local_data(name);
     if data.is_empty() {
         return None;
     }
@@ -134,13 +132,16 @@ fn omissions_at(state: &State, name: &DeploymentName, number: Revision) -> Vec<O
     }
     let data = state.at_revision(name, number).map(|then| then.local_data(name));
     let mut omissions = Vec::from_iter(data.iter().flatten().filter_map(LocalData::to_omission));
-    omissions.retain(|omission| !omission.reason.is_harmless());
+    // Source code is only guessed, so the user must learn of a wrong guess.
+    omissions.retain(|Omission { reason, .. }| {
+        !reason.is_harmless() || matches!(reason, OmissionReason::SourceCode(_))
+    });
     views(&omissions)
 }
 
 /// Lists each omission once, although each replica with data of its own has one.
 fn views<'a>(omissions: impl IntoIterator<Item = &'a Omission>) -> Vec<OmissionView> {
-    use OmissionReason::{DiskFull, Failed, OverBudget, PauseTooLong};
+    use OmissionReason::{DiskFull, Failed, OverBudget, PauseTooLong, TooMuchNew};
     let mut views = Vec::new();
     for Omission { services, reason } in omissions {
         let view = OmissionView {
@@ -148,7 +149,7 @@ fn views<'a>(omissions: impl IntoIterator<Item = &'a Omission>) -> Vec<OmissionV
             reason: reason.to_string(),
             found_by_host: matches!(
                 reason,
-                OverBudget { .. } | DiskFull | PauseTooLong | Failed(_)
+                OverBudget { .. } | DiskFull | PauseTooLong | TooMuchNew { .. } | Failed(_)
             ),
         };
         if !views.contains(&view) {

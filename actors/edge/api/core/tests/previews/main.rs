@@ -13,6 +13,7 @@ mod histories;
 mod host_data;
 mod images;
 mod kept_data;
+mod local_backups;
 mod moved_tags;
 mod outcome;
 mod project_data;

@@ -11,13 +11,16 @@ use jaco_model::new_code::{DeployBackup, NewCode, NoBackup};
 use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_state::{DataGroup, State};
 use jaco_wire::agent::PartEstimate;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const ROUNDS_MAX: u32 = 4;
 const PAUSES_MAX: u32 = 4;
 
 /// In a pause, each file costs about as much as the copy of this many bytes.
 const BYTES_PER_FILE: u64 = 4_096;
+
+/// The new bytes that a host may store while a deploy waits. It takes 140 MB a second to store them in time.
+const DEPLOY_GROWTH_MAX: u64 = 4 << 30;
 
 /// One try for a local backup of a deployment.
 #[derive(Debug)]
@@ -59,12 +62,16 @@ impl LocalAttempt {
     ) -> LocalAttempt {
         let candidate =
             |group| Candidate { group, demand: Demand::default(), part_sizes: BTreeMap::new() };
+        let listed = record.repository.backups.iter().flat_map(|own| &own.backup.contents.parts);
+        let listed = BTreeSet::from_iter(listed.map(Part::directory));
+        let mut stored_sizes = record.part_sizes.clone();
+        stored_sizes.retain(|directory, _| listed.contains(directory));
         let mut attempt = LocalAttempt {
             request: new_code.map(|code| code.request),
             began_at: now,
             candidates: groups.into_iter().map(candidate).collect(),
             omissions: Vec::new(),
-            stored_sizes: record.part_sizes.clone(),
+            stored_sizes,
             was_pruned: !record.needs_prune,
             bytes_wanted: 0,
             n_failed_rounds: 0,
@@ -135,16 +142,30 @@ impl LocalAttempt {
         candidate.demand = demand;
     }
 
-    /// Drops the groups that do not fit.
+    /// Returns true if the groups have more to store than a deploy can wait for.
+    pub fn is_lengthy(&self) -> bool {
+        self.candidates.iter().map(|own| own.demand.growth).sum::<u64>() > DEPLOY_GROWTH_MAX
+    }
+
+    /// Drops the groups that do not fit, and those for which a deploy would wait in vain.
     pub fn admit(&mut self, room: LocalRoom) -> Admission {
         let demands = Vec::from_iter(self.candidates.iter().map(|candidate| candidate.demand));
-        let admission = room.admit(&demands);
+        let mut admission = room.admit(&demands);
         let groups = self.groups();
         for (position, refusal) in admission.refusals.iter().enumerate() {
             if let Some(reason) = refusal {
                 self.note_shortage(reason, demands[position].bytes());
                 self.leave_out(&groups[position], Some(reason.clone()));
             }
+        }
+        while self.request.is_some()
+            && self.is_lengthy()
+            && let Some(largest) = self.candidates.iter().max_by_key(|own| own.demand.growth)
+        {
+            let group = largest.group.clone();
+            let size = largest.demand.growth;
+            admission.growth -= size;
+            self.leave_out(&group, Some(OmissionReason::TooMuchNew { size }));
         }
         admission
     }
@@ -163,8 +184,9 @@ impl LocalAttempt {
             ErrorCode::NoSpace => return self.give_up_for_room(fault, room),
             // An operation has begun on one of the groups.
             ErrorCode::Conflict => OmissionReason::Failed(fault.clone()),
-            // A container that starts or stops breaks a pause. The night has time for a later retry.
-            ErrorCode::BackupFailed if self.request.is_some() => {
+            // A container that starts or stops breaks a pause. The night has time for a later retry,
+            // but that would store all of a lengthy backup again.
+            ErrorCode::BackupFailed if self.request.is_some() || self.is_lengthy() => {
                 OmissionReason::Failed(fault.clone())
             }
             _ => return self.give_up(&OmissionReason::Failed(fault.clone())),
@@ -215,10 +237,7 @@ impl LocalAttempt {
 
     /// Records the end of the attempt, and returns its result for a deploy.
     pub fn finish(self, record: &mut LocalRecord, coverage: Option<Coverage>) -> DeployBackup {
-        let has_failed = |omission: &Omission| matches!(omission.reason, OmissionReason::Failed(_));
-        if !self.omissions.iter().any(has_failed) && self.bytes_wanted == 0 {
-            record.failures = 0;
-        }
+        record.failures = self.failures(record);
         if self.request.is_none() {
             record.too_slow = self.slow_services().cloned().collect();
         }
@@ -227,11 +246,11 @@ impl LocalAttempt {
         record.repository.attempted_at = self.began_at;
         record.repository.size = record.bytes;
         record.repository.omissions.clone_from(&self.omissions);
+        record.part_sizes = self.stored_sizes;
         let Some(Coverage { newest, until, .. }) = coverage else {
-            record.part_sizes = self.stored_sizes;
             return DeployBackup::Missing(without_backup(self.omissions));
         };
-        record.part_sizes = self.candidates.into_iter().flat_map(|own| own.part_sizes).collect();
+        record.part_sizes.extend(self.candidates.into_iter().flat_map(|own| own.part_sizes));
         let backups = &mut record.repository.backups;
         // A restarted daemon repeats a deploy backup that it has not reported.
         backups.retain(|own| self.request.is_none() || own.request != self.request);
@@ -239,6 +258,19 @@ impl LocalAttempt {
         let backup = Backup { time: until, ..newest };
         backups.push(LocalBackup { backup, request: self.request });
         DeployBackup::Stored { id, time: until, omissions: self.omissions }
+    }
+
+    /// Returns [`LocalRecord::failures`] after this attempt, which decides on a retry.
+    fn failures(&self, record: &LocalRecord) -> u32 {
+        let reasons = || self.omissions.iter().map(|omission| &omission.reason);
+        // However many deploys have put data off, it follows soon after the last.
+        if reasons().any(|reason| matches!(reason, OmissionReason::TooMuchNew { .. })) {
+            return 1;
+        }
+        // A retry pauses the other groups again, so a shortage that lasts gets only one.
+        let is_newly_short = self.bytes_wanted > 0 && record.bytes_wanted == 0;
+        let has_failed = reasons().any(|reason| matches!(reason, OmissionReason::Failed(_)));
+        if has_failed || is_newly_short { record.failures } else { 0 }
     }
 
     fn slow_services(&self) -> impl Iterator<Item = &ServiceName> {

@@ -1,11 +1,12 @@
 //! [`LocalPlanner`]: chooses the work on local backups that needs an agent.
 //!
 //! Deploy backups run side by side, and all other work yields to them. That runs one piece at a time.
+//! Only a lengthy backup goes on, or a host with frequent deploys would never finish the first of a large site.
 
 use super::store::LocalStore;
 use super::times::{LocalSubject, LocalTimes};
 use jaco_model::local_backup::RepositoryKey;
-use jaco_model::{Millis, NodeId, WallMs, level};
+use jaco_model::{DeploymentName, Millis, NodeId, WallMs, level};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +32,7 @@ pub enum LocalWork {
     Deploy(RepositoryKey, u64),
     /// Any other backup: the first, one of the night, or one that a user has requested.
     Nightly(RepositoryKey),
+    /// Removes what no listed backup needs, and the spools of a killed agent.
     Prune(RepositoryKey),
 }
 
@@ -39,6 +41,8 @@ pub enum LocalWork {
 pub struct LocalPlan {
     pub cancel: Vec<LocalWork>,
     pub start: Vec<LocalWork>,
+    /// The requests of deploys that get no backup, because a lengthy one has their repository.
+    pub decline: Vec<(DeploymentName, u64)>,
     /// The time until the next plan, unless the state or the store changes or some work ends.
     pub wait: Option<Millis>,
 }
@@ -94,13 +98,14 @@ impl LocalPlanner {
         if !deploys.is_empty() || running.iter().any(is_deploy) {
             // A requested backup that yields begins again afterwards.
             self.begun_at.clear();
-            return plan_deploys(&deploys, running);
+            return plan_deploys(&deploys, running, store);
         }
         if !running.is_empty() {
             return LocalPlan::default();
         }
         let next_survey = self.survey(state, me, now);
-        self.pruned_at.retain(|key, _| store.records.get(key).is_some_and(|own| own.needs_prune));
+        self.pruned_at
+            .retain(|key, _| store.records.get(key).is_some_and(|own| own.has_leftovers(now)));
         self.begun_at.retain(|key, _| state.deployments.contains_key(&key.deployment));
         // Of equal times the first wins: a user waits for a request, and a prune makes room for the night.
         let mut all = self.requests(state, me, store, now);
@@ -169,7 +174,7 @@ impl LocalPlanner {
             Some(_) | None => now,
         };
         let mut prunes = Vec::new();
-        for (key, record) in store.records.iter().filter(|(_, record)| record.is_prunable(now)) {
+        for (key, record) in store.records.iter().filter(|(_, record)| record.has_leftovers(now)) {
             let retry = after(self.pruned_at.get(key).copied(), PRUNE_RETRY);
             let time = after(record.began_at, PRUNE_AFTER).max(retry);
             prunes.push((time, LocalWork::Prune(key.clone())));
@@ -200,10 +205,26 @@ fn pending_deploys(state: &State, me: &NodeId, store: &LocalStore) -> Vec<LocalW
     deploys
 }
 
-fn plan_deploys(deploys: &[LocalWork], running: &BTreeSet<LocalWork>) -> LocalPlan {
-    let cancel = Vec::from_iter(running.iter().filter(|work| !deploys.contains(work)).cloned());
+fn plan_deploys(
+    deploys: &[LocalWork],
+    running: &BTreeSet<LocalWork>,
+    store: &LocalStore,
+) -> LocalPlan {
+    let is_lengthy = |key: &RepositoryKey| {
+        store.lengthy.contains(key) && running.contains(&LocalWork::Nightly(key.clone()))
+    };
+    let must_yield = |work: &&LocalWork| !deploys.contains(work) && !is_lengthy(work.key());
+    let cancel = Vec::from_iter(running.iter().filter(must_yield).cloned());
+    let mut decline = Vec::new();
+    for work in deploys {
+        if let LocalWork::Deploy(key, request) = work
+            && is_lengthy(key)
+        {
+            decline.push((key.deployment.clone(), *request));
+        }
+    }
     let mut keys = BTreeSet::from_iter(running.iter().map(LocalWork::key));
     let n_free = DEPLOY_BACKUPS_MAX.saturating_sub(running.len() - cancel.len());
     let startable = deploys.iter().filter(|work| keys.insert(work.key()));
-    LocalPlan { start: startable.take(n_free).cloned().collect(), cancel, wait: None }
+    LocalPlan { start: startable.take(n_free).cloned().collect(), cancel, decline, wait: None }
 }

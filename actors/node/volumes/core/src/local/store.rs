@@ -22,6 +22,10 @@ pub struct LocalStore {
     pub outcomes: BTreeMap<(DeploymentName, u64), DeployBackup>,
     /// The repositories that were removed for space, until the state has that.
     pub evicted: BTreeSet<RepositoryKey>,
+    /// The repositories whose running backup has more to store than a deploy can wait for.
+    pub lengthy: BTreeSet<RepositoryKey>,
+    /// Nothing expires by age while this is set. See [`super::SteadyClock`].
+    pub doubts_clock: bool,
 }
 
 /// The directory of a repository of another cluster.
@@ -49,7 +53,7 @@ pub struct LocalRecord {
     /// The repository may have snapshots or packs that no listed backup needs.
     #[serde(default)]
     pub needs_prune: bool,
-    /// The size of each part in the newest backup, by its directory there.
+    /// The size of each part in the last backup that has it, by its directory there.
     #[serde(default)]
     pub part_sizes: BTreeMap<String, u64>,
     /// The services whose pause was too long in the last nightly attempt.
@@ -63,6 +67,9 @@ pub struct LocalRecord {
     pub keeps_all_until: Option<WallMs>,
     #[serde(default)]
     pub is_damaged: bool,
+    /// The engine's volumes beside which an agent that was killed may have left a spool.
+    #[serde(default)]
+    pub spooled_volumes: BTreeSet<String>,
 }
 
 impl LocalRecord {
@@ -89,6 +96,7 @@ impl LocalRecord {
             bytes_wanted: 0,
             keeps_all_until: None,
             is_damaged: false,
+            spooled_volumes: BTreeSet::new(),
         }
     }
 
@@ -120,6 +128,11 @@ impl LocalRecord {
     /// Returns true if a prune would free space. A repository without backups is removed instead.
     pub fn is_prunable(&self, now: WallMs) -> bool {
         self.needs_prune && !self.repository.backups.is_empty() && !self.keeps_all(now)
+    }
+
+    /// Returns true if [`super::LocalWork::Prune`] has snapshots or spools to remove.
+    pub(super) fn has_leftovers(&self, now: WallMs) -> bool {
+        self.is_prunable(now) || !self.spooled_volumes.is_empty()
     }
 
     /// Returns false before the first attempt has ended.

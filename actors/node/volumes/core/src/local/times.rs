@@ -1,7 +1,8 @@
 //! [`LocalTimes`]: the times of the backups that no deploy asks for.
 //!
 //! The nodes that have data of one deployment may be the members of a database cluster. So each has its
-//! own part of the night, and its own turn for a backup at any other time.
+//! own part of the night, and its own turn for a backup at any other time. A backup can outlast its turn,
+//! so each pause waits for a shorter turn too.
 
 use super::store::LocalRecord;
 use jaco_model::local_backup::RepositoryKey;
@@ -21,6 +22,9 @@ const RETRY_AFTER: [Millis; 3] = [Millis::secs(5 * 60), Millis::secs(20 * 60), M
 
 /// A backup begins only in the first half of its node's turn.
 const TURN: Millis = Millis::secs(60);
+
+/// The same for a pause. It is short, because the files that change during the wait lengthen the pause.
+const PAUSE_TURN: Millis = Millis::secs(3);
 
 /// A deployment that has data on this node which a local backup can have.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,11 +71,16 @@ impl LocalSubject {
         Millis(part * self.position + hash.wrapping_mul(TURN.0) % (part / 2).max(1))
     }
 
-    /// Returns the first time from `time` on at which this node may begin.
-    fn in_turn(&self, time: WallMs) -> WallMs {
-        let round = TURN.0 * self.n_nodes;
-        let since_turn = (time.0 + round - TURN.0 * self.position) % round;
-        if self.n_nodes == 1 || since_turn < TURN.0 / 2 {
+    /// Returns the time until this node may pause for a backup that nobody awaits.
+    pub fn wait_before_pause(&self, now: WallMs) -> Millis {
+        Millis(self.in_turn(PAUSE_TURN, now).0 - now.0)
+    }
+
+    /// Returns the first time from `time` on that is in the first half of a turn of this node.
+    fn in_turn(&self, turn: Millis, time: WallMs) -> WallMs {
+        let round = turn.0 * self.n_nodes;
+        let since_turn = (time.0 + round - turn.0 * self.position) % round;
+        if self.n_nodes == 1 || since_turn < turn.0 / 2 {
             return time;
         }
         time.after(Millis(round - since_turn))
@@ -113,7 +122,7 @@ impl LocalTimes {
                 }
             }
         };
-        subject.in_turn(due.max(now))
+        subject.in_turn(TURN, due.max(now))
     }
 
     fn night_after(&self, subject: &LocalSubject, time: WallMs) -> WallMs {

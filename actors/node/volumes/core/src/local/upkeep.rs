@@ -32,6 +32,24 @@ pub enum Upkeep {
     Keep(RepositoryKey, Vec<LocalBackup>),
 }
 
+/// The time by which backups expire. None does while it is in doubt.
+#[derive(Clone, Copy)]
+struct ExpiryClock {
+    now: WallMs,
+    is_in_doubt: bool,
+}
+
+impl ExpiryClock {
+    /// A time far in the future is from a wrong clock, and must not keep a backup for ever.
+    fn is_older(self, time: WallMs, age: Millis) -> bool {
+        !self.is_in_doubt && time.0.abs_diff(self.now.0) > age.0
+    }
+
+    fn has_reached(self, time: WallMs) -> bool {
+        !self.is_in_doubt && time <= self.now
+    }
+}
+
 /// Returns the most urgent change. `is_in_use` tells whether an agent reads or writes a repository.
 pub fn next_upkeep(
     state: &State,
@@ -40,9 +58,10 @@ pub fn next_upkeep(
     is_in_use: impl Fn(&RepositoryKey) -> bool,
     now: WallMs,
 ) -> Option<Upkeep> {
+    let clock = ExpiryClock { now, is_in_doubt: store.doubts_clock };
     let is_erased = |key: &&RepositoryKey| {
         state.local_repositories.get(*key).is_some_and(|copy| copy.is_erased)
-            || has_ended_with_deployment(state, key, now)
+            || has_ended_with_deployment(state, key, clock)
     };
     if let Some(key) = store.records.keys().find(is_erased) {
         return Some(Upkeep::Erase(key.clone()));
@@ -52,12 +71,13 @@ pub fn next_upkeep(
     {
         return Some(eviction);
     }
-    if let Some(stray) = store.strays.iter().find(|own| is_older(own.changed_at, LOCAL_KEPT, now)) {
+    if let Some(stray) = store.strays.iter().find(|own| clock.is_older(own.changed_at, LOCAL_KEPT))
+    {
         return Some(Upkeep::RemoveStray(stray.directory.clone()));
     }
     let mut idle = Vec::from_iter(store.records.values());
     idle.retain(|record| !is_in_use(&record.repository.key));
-    let expiry = idle.iter().find_map(|record| expiry(state, record, now));
+    let expiry = idle.iter().find_map(|record| expiry(state, record, clock));
     expiry.or_else(|| step_for_budget(state, store, &idle, disk.budget(), now))
 }
 
@@ -101,51 +121,47 @@ fn eviction(state: &State, store: &LocalStore) -> Option<Upkeep> {
     })
 }
 
-/// A time far in the future is from a wrong clock, and must not keep a backup for ever.
-fn is_older(time: WallMs, age: Millis, now: WallMs) -> bool {
-    time.0.abs_diff(now.0) > age.0
-}
-
 /// The backups of a retired deployment end with it, also while no leader records its expiry.
-fn has_ended_with_deployment(state: &State, key: &RepositoryKey, now: WallMs) -> bool {
+fn has_ended_with_deployment(state: &State, key: &RepositoryKey, clock: ExpiryClock) -> bool {
     state.retirement_of(key).is_some_and(|retired| match retired.phase {
-        RetiredPhase::Kept => retired.expires_at <= now && !state.is_paused(),
+        RetiredPhase::Kept => clock.has_reached(retired.expires_at) && !state.is_paused(),
         RetiredPhase::Recovered => false,
         RetiredPhase::Erased => true,
     })
 }
 
-fn expiry(state: &State, record: &LocalRecord, now: WallMs) -> Option<Upkeep> {
+fn expiry(state: &State, record: &LocalRecord, clock: ExpiryClock) -> Option<Upkeep> {
     let repository = &record.repository;
     let key = &repository.key;
     if record.is_damaged && !is_read(state, record) {
         return Some(Upkeep::Remove(key.clone()));
     }
-    let kept = unexpired(state, record, now);
-    if !kept.is_empty() || record.keeps_all(now) {
+    let kept = unexpired(state, record, clock);
+    if !kept.is_empty() || record.keeps_all_until.is_some_and(|until| !clock.has_reached(until)) {
         return (kept.len() < repository.backups.len()).then(|| Upkeep::Keep(key.clone(), kept));
     }
     // The record of data that is still here changes each night.
     let last_attempt = record.began_at.unwrap_or(repository.attempted_at);
-    if is_deleted(state, key) || is_older(last_attempt, LOCAL_KEPT, now) {
+    let is_unneeded = is_deleted(state, key) && record.spooled_volumes.is_empty();
+    if is_unneeded || clock.is_older(last_attempt, LOCAL_KEPT) {
         return Some(Upkeep::Remove(key.clone()));
     }
     (record.bytes > 0 || !repository.backups.is_empty()).then(|| Upkeep::Clear(key.clone()))
 }
 
 /// The newest backup stays even if no deploy needs it, because the next one builds on it.
-fn unexpired(state: &State, record: &LocalRecord, now: WallMs) -> Vec<LocalBackup> {
+fn unexpired(state: &State, record: &LocalRecord, clock: ExpiryClock) -> Vec<LocalBackup> {
     let key = &record.repository.key;
     let backups = &record.repository.backups;
     let needed = needed_local_backups(state, key);
     let is_wanted = |own: &LocalBackup| match own.request {
         Some(request) if !needed.contains(&request) => {
-            !is_older(own.backup.time, UNKNOWN_KEPT, now) && !has_request(state, key, request)
+            !clock.is_older(own.backup.time, UNKNOWN_KEPT) && !has_request(state, key, request)
         }
         Some(_) | None => true,
     };
     let stays = |own: &&LocalBackup| {
-        let is_expired = is_older(own.backup.time, LOCAL_KEPT, now);
+        let is_expired = clock.is_older(own.backup.time, LOCAL_KEPT);
         (!is_expired && (backups.last() == Some(*own) || is_wanted(own)))
             || is_local_backup_read(state, &own.backup.id)
     };

@@ -1,5 +1,6 @@
 //! The times, the budget and the expiry of local backups.
 
+use jaco_kit_core::Mono;
 use jaco_model::WallMs;
 use jaco_model::command::DataReport;
 use jaco_model::local_backup::{
@@ -7,8 +8,8 @@ use jaco_model::local_backup::{
 };
 use jaco_state::State;
 use jaco_volumes_core::{
-    Demand, Disk, LocalRecord, LocalRoom, LocalStore, LocalSubject, LocalTimes, Stray, Upkeep,
-    next_upkeep,
+    Demand, Disk, LocalRecord, LocalRoom, LocalStore, LocalSubject, LocalTimes, SteadyClock, Stray,
+    Upkeep, next_upkeep,
 };
 use std::sync::Arc;
 
@@ -176,4 +177,34 @@ fn only_a_difference_from_the_state_is_reported() {
     assert_eq!(own.due_reports(&state, &me), []);
     let gone = DataReport::LocalRepositoryGone { key: key("shop"), is_for_space: false };
     assert_eq!(store(&[]).due_reports(&state, &me), [gone]);
+}
+
+#[test]
+fn the_pauses_of_two_nodes_never_begin_within_a_second() {
+    let pause_at = |position, now| now + subject(position, 3).wait_before_pause(WallMs(now)).0;
+    let times = || (NOON..NOON + 9_000).step_by(250);
+    for (one, other) in [(0, 1), (1, 2), (2, 0)] {
+        for now in times() {
+            let own = pause_at(one, now);
+            assert!(own < now + 9_000);
+            assert!(times().all(|other_now| own.abs_diff(pause_at(other, other_now)) > 1_000));
+        }
+    }
+    assert!(times().all(|now| subject(0, 1).wait_before_pause(WallMs(now)).0 == 0));
+}
+
+#[test]
+fn a_clock_that_has_just_started_or_stepped_expires_nothing() {
+    let mut clock = SteadyClock::default();
+    let mut observe = |wall, mono| clock.observe(WallMs(wall), Mono(mono));
+    assert!(!observe(NOON + 400 * DAY, 0));
+    assert!(!observe(NOON + 400 * DAY + 50 * MINUTE, 50 * MINUTE));
+    assert!(!observe(NOON, HOUR));
+    assert!(observe(NOON + HOUR, 2 * HOUR));
+
+    let store = LocalStore { doubts_clock: true, ..store(&[record("shop", 10, &[NOON])]) };
+    for now in [NOON + 400 * DAY, 0] {
+        assert_eq!(upkeep(&store, disk(100), now), None);
+    }
+    assert_eq!(upkeep(&store, disk(9_000), NOON), Some(Upkeep::Evict(key("shop"))));
 }

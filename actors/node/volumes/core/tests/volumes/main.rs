@@ -10,6 +10,7 @@ mod frequent;
 mod freshness;
 mod local;
 mod local_attempts;
+mod local_plans;
 mod mover;
 mod pauses;
 mod plan;

@@ -10,7 +10,9 @@ use crate::verbs::data::volume::switch::{OldData, Switch, require_terminal_or_ye
 use crate::wait::operations;
 use crate::wait::progress::parse_timeout;
 use crate::{Failure, Globals, Outcome};
-use jaco_endpoints::view::{CopyRole, RestorePlanView, RestoreRequest, VolumeView};
+use jaco_endpoints::view::{
+    CopyRole, RestorePlanView, RestoreRequest, VolumeBackupView, VolumeView,
+};
 use jaco_endpoints::{ListVolumes, PlanRestore, RestoreVolumes};
 use jaco_model::entity::GroupKey;
 use jaco_model::local_backup::LOCAL_TARGET;
@@ -124,10 +126,7 @@ fn align_local_backups(
     let chosen = Vec::from_iter(all.iter().map(|(_, planned)| planned.plan.backup.clone()));
     let mut aligned = Vec::new();
     for (group, planned) in all {
-        let own = &planned.plan.backup;
-        let on_host = chosen.iter().filter(|other| own.host.is_some() && other.host == own.host);
-        let newest = on_host.max_by(|one, other| one.time.cmp(&other.time));
-        let Some(newest) = newest.filter(|newest| newest.id != own.id) else {
+        let Some(newest) = newer_on_host(&planned.plan.backup, &chosen) else {
             aligned.push(planned);
             continue;
         };
@@ -139,6 +138,16 @@ fn align_local_backups(
         }
     }
     Ok(aligned)
+}
+
+/// Returns the newest of the `chosen` local backups on the host of `own`, unless that is `own`.
+fn newer_on_host<'a>(
+    own: &VolumeBackupView,
+    chosen: &'a [VolumeBackupView],
+) -> Option<&'a VolumeBackupView> {
+    let on_host = chosen.iter().filter(|other| own.host.is_some() && other.host == own.host);
+    let newest = on_host.max_by(|one, other| one.time.cmp(&other.time));
+    newest.filter(|newest| newest.id != own.id)
 }
 
 /// In a whole deployment, PostgreSQL stays at its backup. Later rows might name files that those of the
@@ -251,6 +260,20 @@ mod tests {
         assert_eq!(source("shop", &staging).unwrap(), "shop/");
         assert_eq!(source("shop/", &staging).unwrap(), "shop/");
         assert!(source("shop/db", &staging).is_err());
+    }
+
+    #[test]
+    fn only_the_local_backups_of_one_host_are_aligned() {
+        let hosts = [Some("a"), Some("a"), Some("b"), None, None];
+        let chosen =
+            Vec::from_iter(hosts.into_iter().enumerate().map(|(hour, host)| VolumeBackupView {
+                id: hour.to_string(),
+                time: format!("2026-01-01T0{hour}:00:00Z"),
+                host: host.map(str::to_owned),
+                ..VolumeBackupView::default()
+            }));
+        let newer = chosen.iter().map(|own| newer_on_host(own, &chosen));
+        assert_eq!(Vec::from_iter(newer), [Some(&chosen[1]), None, None, None, None]);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use super::data_group::DataGroup;
 use super::location::Location;
 use crate::State;
 use jaco_model::data::{DataSource, is_specific_data, keeps_anonymous_volumes};
+use jaco_model::database::Database;
 use jaco_model::entity::{GroupKey, Part, PartKind, RevisionRecord, Slot};
 use jaco_model::local_backup::{LOCAL_MAX_PAUSE, Omission, OmissionReason};
 use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec, VolumeSpec};
@@ -35,8 +36,8 @@ impl LocalData {
 }
 
 impl State {
-    /// Returns the lasting data of a deployment. A group that mounts source code beside other data is
-    /// listed twice, with the parts of each kind.
+    /// Returns the lasting data of a deployment. Each directory of source code has an entry of its own,
+    /// before that of its group's other parts.
     pub fn local_data(&self, name: &DeploymentName) -> Vec<LocalData> {
         let Some((deployment, record)) = self.deployments.get(name).zip(self.current(name)) else {
             return Vec::new();
@@ -54,11 +55,15 @@ impl State {
                 applied_from: &deployment.origin.directory,
                 has_siblings: n_groups.get(&group.key.service).is_some_and(|count| *count > 1),
             };
-            let is_code = |(_, source): &mut (Part, DataSource)| coverage.is_source_code(source);
-            let parts = Vec::from_iter(group.parts.extract_if(.., is_code));
-            if !parts.is_empty() {
-                let code = DataGroup { parts, ..group.clone() };
-                all.push(LocalData { group: code, omission: Some(OmissionReason::SourceCode) });
+            let is_code =
+                |(part, source): &mut (Part, DataSource)| coverage.is_source_code(part, source);
+            for (part, source) in Vec::from_iter(group.parts.extract_if(.., is_code)) {
+                let path = source.directory().unwrap_or_default().to_owned();
+                let code = DataGroup { parts: vec![(part, source)], ..group.clone() };
+                all.push(LocalData {
+                    group: code,
+                    omission: Some(OmissionReason::SourceCode(path)),
+                });
             }
             if coverage.has_lasting_data(&group) {
                 all.push(LocalData { omission: coverage.omission(&group), group });
@@ -209,10 +214,15 @@ impl Coverage<'_> {
         is_bound || self.project_directories().iter().any(|project| path.starts_with(project))
     }
 
-    fn is_source_code(&self, source: &DataSource) -> bool {
+    /// A spec has no build contexts, so the name decides. A known database has no code in the project.
+    fn is_source_code(&self, part: &Part, source: &DataSource) -> bool {
         let Some(path) = source.directory().map(Path::new) else { return false };
+        let service = self.record.spec.services.get(&part.service);
+        let is_database =
+            service.is_some_and(|own| Database::of_image(&own.container.image).is_some());
         self.project_directories().iter().any(|project| {
-            path == *project || SOURCE_DIRECTORIES.iter().any(|name| path == project.join(name))
+            let has_usual_name = SOURCE_DIRECTORIES.iter().any(|name| path == project.join(name));
+            path == *project || (has_usual_name && !is_database)
         })
     }
 

@@ -68,7 +68,7 @@ impl Change<'_> {
         });
         // Source code is left out alone, and says nothing about the other data of its services.
         let is_own = |omission: &&Omission| {
-            omission.reason != OmissionReason::SourceCode
+            !matches!(omission.reason, OmissionReason::SourceCode(_))
                 && omission.services.iter().any(|service| data.services().contains(service))
         };
         code.omissions.iter().chain(of_nodes).find(is_own).map(|omission| &omission.reason)
