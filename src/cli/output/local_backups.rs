@@ -33,8 +33,15 @@ pub(crate) fn history(revisions: &[RevisionView]) -> String {
         let text = with_omissions(outcome(backup), &backup.left_out);
         Some(format!("revision {}: {text}\n", revision.revision))
     };
-    let lines = String::from_iter(revisions.iter().filter_map(line));
-    if lines.is_empty() { lines } else { format!("\nBackups before new code:\n{lines}") }
+    let mut section = String::from_iter(revisions.iter().filter_map(line));
+    if !section.is_empty() {
+        section = format!("\nBackups before new code:\n{section}");
+    }
+    let undos = revisions.iter().filter_map(|own| Some((own.revision, own.undo.as_ref()?)));
+    if let Some((number, command)) = undos.max() {
+        section += &format!("\nTo undo revision {number}, with its data:\n  {command}\n");
+    }
+    section
 }
 
 fn outcome(backup: &DeployBackupView) -> String {

@@ -244,7 +244,7 @@ mod tests {
         assert_eq!(write(&store, "config").await, Some(ErrorCode::NoSpace));
         local.change_quietly(|store| store.records.clear());
         assert_eq!(write(&store, "config").await, Some(ErrorCode::TargetMissing));
-        assert!(!directory.path().join("config").exists());
+        assert!(!directory.path().join("config").try_exists().unwrap());
     }
 
     #[tokio::test]

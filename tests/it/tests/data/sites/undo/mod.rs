@@ -128,8 +128,7 @@ fn undo_release(site: &mut Site<'_>, release: BadRelease) -> Result<()> {
 
 /// An apply that succeeds names no way back, but the history has one for its revision.
 fn undo_in_history(site: &mut Site<'_>) -> Result<String> {
-    let history = site.jaco(&["-o", "json", "history"])?.exits(0)?.json()?;
-    Ok(history[0]["undo"].as_str().context("the newest revision has no undo")?.to_owned())
+    printed(&site.jaco(&["history"])?.exits(0)?, "--restore-data")
 }
 
 fn undo_deletion(site: &mut Site<'_>) -> Result<()> {

@@ -62,9 +62,7 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
         DataReport::UncleanBoot { boot_id } => {
             standbys::clones::on_unclean_boot(tx, node, boot_id);
         }
-        DataReport::Sync { group, step } => {
-            sync::on_report(tx, node, group, step);
-        }
+        DataReport::Sync { group, step } => sync::on_report(tx, node, group, step),
         DataReport::Checked { copies, fingerprint } => {
             copies.iter().try_for_each(|key| check_sender(node, &key.node))?;
             takeovers::on_check(tx, copies, *fingerprint);
