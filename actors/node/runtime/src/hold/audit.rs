@@ -227,7 +227,8 @@ impl From<Breach> for Fault {
             "container {container} may write to {source}, and cannot be paused with the service"
         );
         let hint = "stop it or mount the data read-only in it; `capture: live` needs no pause";
-        Fault::new(ErrorCode::ForeignWriter, message).with_user(container).with("hint", hint)
+        let fault = Fault::new(ErrorCode::ForeignWriter, message).with_user(container);
+        fault.with_name(source).with("hint", hint)
     }
 }
 

@@ -249,7 +249,10 @@ impl Job<'_> {
             let alone = self.joined(std::slice::from_ref(&group));
             match parts::find_existing(engine, state, &alone, &key.node, Purpose::Backup).await {
                 Ok(found) if found.is_empty() => attempt.leave_out(&group, None),
-                Ok(found) => all.extend(found),
+                Ok(found) => {
+                    attempt.located(&group, found.iter().map(|own| own.source.clone()).collect());
+                    all.extend(found);
+                }
                 Err(fault) => attempt.leave_out(&group, Some(OmissionReason::Failed(fault))),
             }
         }

@@ -1,7 +1,7 @@
 //! [`LocalAttempt`]: the groups of one local backup, from its start until its result is recorded.
 //!
-//! An attempt has up to four rounds, each with one agent. A round that fails decides what the next one
-//! leaves out.
+//! An attempt has rounds, each with one agent. A round that fails decides what the next one leaves out,
+//! and the fourth ends the attempt unless a foreign writer is its cause.
 
 use super::budget::{Admission, Demand, Disk, LocalRoom};
 use super::store::LocalRecord;
@@ -44,6 +44,8 @@ struct Candidate {
     group: DataGroup,
     demand: Demand,
     part_sizes: BTreeMap<String, u64>,
+    /// The engine's names of its volumes, and its host paths.
+    sources: Vec<String>,
 }
 
 /// Returns true while an operation replaces or moves the data of a group.
@@ -60,8 +62,12 @@ impl LocalAttempt {
         new_code: Option<&NewCode>,
         now: WallMs,
     ) -> LocalAttempt {
-        let candidate =
-            |group| Candidate { group, demand: Demand::default(), part_sizes: BTreeMap::new() };
+        let candidate = |group| Candidate {
+            group,
+            demand: Demand::default(),
+            part_sizes: BTreeMap::new(),
+            sources: Vec::new(),
+        };
         let listed = record.repository.backups.iter().flat_map(|own| &own.backup.contents.parts);
         let listed = BTreeSet::from_iter(listed.map(Part::directory));
         let mut stored_sizes = record.part_sizes.clone();
@@ -123,6 +129,13 @@ impl LocalAttempt {
         }
     }
 
+    /// Records the names by which an error of a pause refers to a group's parts.
+    pub fn located(&mut self, group: &DataGroup, sources: Vec<String>) {
+        if let Some(candidate) = self.candidates.iter_mut().find(|own| own.is(group)) {
+            candidate.sources = sources;
+        }
+    }
+
     /// Records the sizes of a group's parts. The bytes that the repository has already cost no room.
     pub fn measured(&mut self, group: &DataGroup, parts: &[(Part, PartEstimate)]) {
         let Some(candidate) = self.candidates.iter_mut().find(|own| own.is(group)) else { return };
@@ -175,6 +188,12 @@ impl LocalAttempt {
     pub fn round_failed(&mut self, fault: &Fault, n_pauses: u32, room: LocalRoom) {
         self.n_failed_rounds += 1;
         self.n_pauses += n_pauses;
+        // This ends no attempt, however many rounds have failed, because the next has fewer groups.
+        if self.pauses_left() > 0
+            && let Some(group) = self.group_with_foreign_writer(fault)
+        {
+            return self.leave_out(&group, Some(OmissionReason::Failed(fault.clone())));
+        }
         let may_go_on = self.n_failed_rounds < ROUNDS_MAX && self.pauses_left() > 0;
         let reason = match fault.code {
             ErrorCode::PauseTooLong => {
@@ -201,6 +220,15 @@ impl LocalAttempt {
         for group in self.groups() {
             self.leave_out(&group, Some(reason.clone()));
         }
+    }
+
+    fn group_with_foreign_writer(&self, fault: &Fault) -> Option<DataGroup> {
+        if fault.code != ErrorCode::ForeignWriter {
+            return None;
+        }
+        let source = fault.name()?;
+        let has_source = |own: &&Candidate| own.sources.iter().any(|known| known == source);
+        self.candidates.iter().find(has_source).map(|own| own.group.clone())
     }
 
     /// A busy host can delay one pause, so the first that is too long is repeated if enough are left.

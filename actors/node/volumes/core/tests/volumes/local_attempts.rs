@@ -88,6 +88,20 @@ fn a_long_pause_is_repeated_once_and_then_costs_the_busiest_group() {
 }
 
 #[test]
+fn a_foreign_writer_costs_only_the_group_of_its_volume() {
+    let mut record = record();
+    let mut attempt = measured(&record);
+    for group in attempt.groups() {
+        attempt.located(&group, vec![format!("shop_{}", group.services[0])]);
+    }
+    let fault = Fault::new(ErrorCode::ForeignWriter, "it may write").with_name("shop_uploads");
+    attempt.round_failed(&fault, 0, room(0));
+    assert_eq!(services(&attempt), ["db"]);
+    attempt.finish(&mut record, Some(coverage(&["db"])));
+    assert_eq!(record.repository.omissions[0].reason, OmissionReason::Failed(fault));
+}
+
+#[test]
 fn a_group_that_was_left_out_once_needs_no_room_while_a_backup_has_it() {
     let mut record = record();
     measured(&record).finish(&mut record, Some(coverage(&["db", "uploads"])));
