@@ -308,7 +308,7 @@ async fn evict(volumes: &Volumes, engine: &Engine) -> Result<bool, Fault> {
     if !file_system.is_ok_and(|file_system| is_short_of_space(disk_of(&file_system))) {
         return Ok(false);
     }
-    let mut found = list(engine).await?;
+    let mut found = engine.set_aside_volumes_with_files().await.map_err(engine_fault)?;
     let me = volumes.cluster.me();
     let mut result = Ok(false);
     // A volume that the engine refuses to remove must not keep the others from making room.

@@ -22,6 +22,13 @@ struct Description {
     options: BTreeMap<String, String>,
 }
 
+impl Description {
+    /// Returns true if the files were never in the volume, which only keeps their options.
+    fn has_device(&self) -> bool {
+        self.options.contains_key("device")
+    }
+}
+
 /// Two volumes that exist, of which one is to get the files of the other.
 #[derive(Debug)]
 pub struct VolumeTransfer {
@@ -36,6 +43,11 @@ impl Engine {
     pub async fn set_aside_volumes(&self) -> Result<Vec<SetAsideVolume>, EngineFault> {
         let all = self.local_volumes().await?;
         Ok(all.iter().filter_map(description_of).map(|described| described.volume).collect())
+    }
+
+    /// Lists those of them whose removal frees space.
+    pub async fn set_aside_volumes_with_files(&self) -> Result<Vec<SetAsideVolume>, EngineFault> {
+        Ok(with_files(&self.local_volumes().await?))
     }
 
     /// Lists the anonymous volumes of a deployment that no restore has made.
@@ -110,6 +122,11 @@ impl Engine {
     }
 }
 
+fn with_files(volumes: &[Volume]) -> Vec<SetAsideVolume> {
+    let described = volumes.iter().filter_map(description_of);
+    described.filter(|own| !own.has_device()).map(|own| own.volume).collect()
+}
+
 /// A manifest can give its own volume any label, but no such name.
 fn description_of(volume: &Volume) -> Option<Description> {
     let description: Description = serde_json::from_str(volume.labels.get(RETIRED_LABEL)?).ok()?;
@@ -121,7 +138,7 @@ fn transfer(
     to: String,
     description: &Description,
 ) -> Result<VolumeTransfer, EngineFault> {
-    if description.options.contains_key("device") {
+    if description.has_device() {
         return Ok(VolumeTransfer { from: from.name.clone(), to, directory: None });
     }
     let own_directory = Path::new(&from.mountpoint).parent();
@@ -135,4 +152,28 @@ fn transfer(
         to,
         directory: Some(directory.display().to_string()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::WallMs;
+    use jaco_model::local_backup::Incarnation;
+    use jaco_model::retired_deployment::RetiredKey;
+
+    fn set_aside(name: &str, options: BTreeMap<String, String>) -> Volume {
+        let key = RetiredKey { deployment: "shop".into(), incarnation: Incarnation(1) };
+        let volume = SetAsideVolume { key, name: name.to_owned(), expires_at: WallMs(1) };
+        let location = volume.location();
+        let description = Description { volume, labels: BTreeMap::new(), options };
+        let label = (RETIRED_LABEL.to_owned(), serde_json::to_string(&description).unwrap());
+        Volume { name: location, labels: [label].into(), ..Volume::default() }
+    }
+
+    #[test]
+    fn the_removal_of_a_volume_on_a_device_frees_no_space() {
+        let device = [("device".to_owned(), "/dev/sdb1".to_owned())];
+        let volumes = [set_aside("media", device.into()), set_aside("data", prune_guard())];
+        assert_eq!(Vec::from_iter(with_files(&volumes).into_iter().map(|own| own.name)), ["data"]);
+    }
 }
