@@ -1,7 +1,7 @@
 //! The records of an undo: a rollback that also takes the data back (ADR 0135).
 
-use crate::Revision;
 use crate::entity::{CopyKey, GroupKey, Part};
+use crate::{NodeId, Revision, ServiceName};
 use serde::{Deserialize, Serialize};
 
 /// The data that an undo brings back, as its user has seen it.
@@ -39,4 +39,12 @@ pub struct RetiredCopy {
     pub key: CopyKey,
     /// A promotion raises it, so a copy that is retired again does not pass for this one.
     pub epoch: u64,
+}
+
+/// A container whose slot was removed while its node could not report. It may still run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AbandonedContainer {
+    pub node: NodeId,
+    pub service: ServiceName,
+    pub revision: Revision,
 }

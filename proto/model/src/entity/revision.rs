@@ -5,7 +5,7 @@ use crate::indexed::Derived;
 use crate::local_backup::Incarnation;
 use crate::new_code::NewCode;
 use crate::spec::{DeploymentSpec, ServiceSpec, UpdateOrder};
-use crate::undo::ReplacedPart;
+use crate::undo::{AbandonedContainer, ReplacedPart};
 use crate::{
     DeploymentName, Fault, Identity, Millis, NodeId, ReplicaId, Revision, ServiceName, WallMs,
 };
@@ -63,6 +63,9 @@ pub struct Deployment {
     /// The last requests for a local backup, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backup_requests: Vec<crate::local_backup::LocalBackupRequest>,
+    /// Each stays until the first revision after the return or removal of its node.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub abandoned: BTreeSet<AbandonedContainer>,
 }
 
 /// A node on which a replica has left anonymous volumes, by its removal or by its placement.

@@ -8,6 +8,7 @@ use jaco_model::new_code::{DeployBackup, NoBackup};
 use jaco_model::spec::ObjectKind;
 use jaco_model::{ErrorCode, Revision};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Like [`deployed`], with more words for `web`, a third node `c`, and the secret `password`.
 fn deployed_with(words: &str) -> World {
@@ -57,6 +58,25 @@ fn only_other_code_on_a_node_that_is_down_refuses_it() {
 
     world.remove_node("c");
     world.send(shown).unwrap();
+}
+
+#[test]
+fn other_code_refuses_it_also_if_its_slot_is_removed_while_its_node_is_down() {
+    let mut world = deployed_with("hosts=c");
+    world.set_alive("c", false);
+    for setting in 0..2 {
+        world
+            .apply(revision(&[DB, FILES, &format!("cache hosts=a env=SETTING:{setting}")]))
+            .unwrap();
+        settle(&mut world);
+        world.advance(Duration::from_mins(1));
+        settle(&mut world);
+        assert!(world.state.replicas.values().all(|slot| slot.service.as_str() != "web"));
+        let fault = refusal(&world, 1);
+        assert!(fault.message.starts_with("web of revision 2 may still run on c"), "{fault}");
+    }
+    world.set_alive("c", true);
+    world.state.way_back(&shop(), Some(Revision(1))).unwrap();
 }
 
 #[test]

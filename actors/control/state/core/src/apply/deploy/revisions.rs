@@ -1,7 +1,7 @@
 //! Creates the revisions of a deployment and prunes its history.
 
-use super::new_code;
 use super::spec_hash::spec_hash;
+use super::{leftovers, new_code};
 use crate::apply::Tx;
 use crate::apply::data::{anonymous_volumes, former_homes, observed_binds, retired_services};
 use crate::apply::jobs::{self, runs};
@@ -112,6 +112,7 @@ fn next_deployment(
         first_applied_at: old.and_then(|old| old.first_applied_at),
         incarnation,
         backup_requests: old.map(|old| old.backup_requests.clone()).unwrap_or_default(),
+        abandoned: leftovers::still_abandoned(tx.state, name),
         rejected_images: still_rejected(old, record),
         rolled_back_images: old.map(|old| old.rolled_back_images.clone()).unwrap_or_default(),
     }

@@ -278,11 +278,13 @@ fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
     if !tx.state.replicas.contains_key(id) {
         return Err(not_found("replica", id));
     }
+    let containers = leftovers::unreported_containers(tx.state, id);
     leftovers::abandon(tx, id);
     if tx.state.instances_of(id).next().is_some() {
         return Err(stale(format!("{id} still has an instance")));
     }
     let Some(replica) = tx.state.replicas.get(id).cloned() else { return Ok(()) };
+    leftovers::record(tx, &replica.deployment, containers);
     retired_services::record_database_home(tx, &replica);
     tx.state.take::<Replica>(id);
     former_homes::after_removal(tx.state, &replica);

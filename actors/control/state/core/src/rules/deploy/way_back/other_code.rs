@@ -9,6 +9,7 @@ use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::rules::deploy::new_code::has_same_image;
 use jaco_model::entity::{Instance, InstanceState, RevisionRecord, RunState};
+use jaco_model::undo::AbandonedContainer;
 use jaco_model::{Fault, NodeId, Revision, ServiceName};
 use std::collections::BTreeSet;
 
@@ -40,12 +41,20 @@ impl State {
     /// Fails while a member that cannot report may have a container with other code than `target`.
     pub(crate) fn check_other_code_can_stop(&self, target: &RevisionRecord) -> Result<(), Fault> {
         for Container { node, service, revision } in possible_containers(self, target) {
-            let is_silent = self.nodes.contains_key(node) && !self.can_act(node);
-            if is_silent && differs(self, target, revision, service) {
+            if self.is_silent_member(node) && differs(self, target, revision, service) {
                 return Err(refusals::other_code_may_run(self, service, revision, node));
             }
         }
         Ok(())
+    }
+
+    /// Returns true for a member that is down or lacks its engine.
+    pub(crate) fn is_silent_member(&self, node: &NodeId) -> bool {
+        self.nodes.contains_key(node) && !self.can_act(node)
+    }
+
+    pub(crate) fn may_have_process(&self, instance: &Instance) -> bool {
+        instance.status.state != InstanceState::Completed && !self.is_finished(instance)
     }
 }
 
@@ -67,7 +76,7 @@ fn possible_containers<'a>(state: &'a State, target: &'a RevisionRecord) -> Vec<
     let name = &target.spec.name;
     let mut containers = Vec::new();
     for instance in state.instances_in(name) {
-        if instance.status.state != InstanceState::Completed && !state.is_finished(instance) {
+        if state.may_have_process(instance) {
             containers.push(Container::of(instance));
         }
     }
@@ -75,6 +84,12 @@ fn possible_containers<'a>(state: &'a State, target: &'a RevisionRecord) -> Vec<
     for past in replicas.flat_map(|replica| &replica.past) {
         if past.status.state == InstanceState::Lost && past.revision > target.number {
             containers.push(Container::of(past));
+        }
+    }
+    let abandoned = state.deployments.get(name).into_iter().flat_map(|own| &own.abandoned);
+    for AbandonedContainer { node, service, revision } in abandoned {
+        if *revision > target.number {
+            containers.push(Container { node, service, revision: *revision });
         }
     }
     for run in state.runs.values().filter(|run| run.deployment == *name) {
