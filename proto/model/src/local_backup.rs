@@ -104,6 +104,14 @@ pub enum OmissionReason {
     Hooks,
     /// Its `capture` has this name, and allows no plain pause.
     Capture(String),
+    /// This volume or host directory is on network storage, or has another driver than `local`.
+    RemoteStorage(String),
+    /// A container has written to this uploaded path of the project.
+    WrittenUpload(String),
+    /// This host path is mounted as a writable file, and may be a database.
+    SingleFile(String),
+    /// Like `SingleFile`, but it has the name of a configuration or a script.
+    ConfigFile(String),
     /// The reasons from here on are those that only the node knows.
     OverBudget {
         size: u64,
@@ -122,8 +130,17 @@ impl OmissionReason {
     /// Returns true if `rollback --restore-data` may leave such data as it is. It is none of the site's
     /// lasting data, or the user has said that it needs no backup.
     pub fn is_harmless(&self) -> bool {
-        use OmissionReason::{Disposable, Global, SourceCode, TurnedOff};
-        matches!(self, TurnedOff | Global | Disposable | SourceCode(_))
+        use OmissionReason::{ConfigFile, Disposable, Global, SourceCode, TurnedOff};
+        matches!(self, TurnedOff | Global | Disposable | SourceCode(_) | ConfigFile(_))
+    }
+
+    /// Returns true if it says nothing about the other data of its services.
+    pub fn is_of_one_mount(&self) -> bool {
+        use OmissionReason::{ConfigFile, RemoteStorage, SingleFile, SourceCode, WrittenUpload};
+        matches!(
+            self,
+            SourceCode(_) | RemoteStorage(_) | WrittenUpload(_) | SingleFile(_) | ConfigFile(_)
+        )
     }
 }
 
@@ -146,6 +163,19 @@ impl fmt::Display for OmissionReason {
             ),
             OmissionReason::Hooks => f.write_str("its backups need hooks"),
             OmissionReason::Capture(name) => write!(f, "it has `capture: {name}`"),
+            OmissionReason::RemoteStorage(name) => {
+                write!(f, "{name} is not on its host's disks (only that mount is left out)")
+            }
+            OmissionReason::WrittenUpload(path) => write!(
+                f,
+                "{path} is an upload that a container has changed (only that mount is left out)"
+            ),
+            OmissionReason::SingleFile(path) => {
+                write!(f, "{path} is mounted as a single file (only that mount is left out)")
+            }
+            OmissionReason::ConfigFile(path) => {
+                write!(f, "{path} counts as configuration (only that file is left out)")
+            }
             OmissionReason::OverBudget { size, budget } => write!(
                 f,
                 "its {} do not fit into the {} that its host has for local backups",

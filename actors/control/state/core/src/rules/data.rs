@@ -27,6 +27,7 @@ pub(crate) mod switch_obstacles;
 pub(crate) mod sync;
 mod takeover;
 mod unclean_boot;
+pub(crate) mod ungrouped_data;
 mod upgrade;
 pub(crate) mod volume_copy;
 pub(crate) mod written_file;

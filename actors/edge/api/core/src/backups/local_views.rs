@@ -26,7 +26,8 @@ pub fn status(state: &State, name: &DeploymentName) -> Option<LocalBackupsView> 
         return None;
     }
     let data = state.local_data(name);
-    if data.is_empty() {
+    let ungrouped = state.ungrouped_omissions(name);
+    if data.is_empty() && ungrouped.iter().all(|omission| omission.reason.is_harmless()) {
         return None;
     }
     let covered = Vec::from_iter(data.iter().filter(|own| own.omission.is_none()));
@@ -40,7 +41,7 @@ pub fn status(state: &State, name: &DeploymentName) -> Option<LocalBackupsView> 
         last_backup: last_times.min().map(|time| time.to_string()),
         enabled: !covered.is_empty(),
         hosts: nodes.iter().map(|node| host_of(state, node)).collect(),
-        left_out: views(of_manifest.iter().chain(of_hosts)),
+        left_out: views(of_manifest.iter().chain(&ungrouped).chain(of_hosts)),
     })
 }
 
@@ -130,8 +131,10 @@ fn omissions_at(state: &State, name: &DeploymentName, number: Revision) -> Vec<O
     if state.feature_level() < level::LOCAL_BACKUPS {
         return Vec::new();
     }
-    let data = state.at_revision(name, number).map(|then| then.local_data(name));
-    let mut omissions = Vec::from_iter(data.iter().flatten().filter_map(LocalData::to_omission));
+    let Some(then) = state.at_revision(name, number) else { return Vec::new() };
+    let mut omissions =
+        Vec::from_iter(then.local_data(name).iter().filter_map(LocalData::to_omission));
+    omissions.extend(then.ungrouped_omissions(name));
     // Source code is only guessed, so the user must learn of a wrong guess.
     omissions.retain(|Omission { reason, .. }| {
         !reason.is_harmless() || matches!(reason, OmissionReason::SourceCode(_))

@@ -2,9 +2,9 @@
 
 use super::{DB, FILES, command, deploy_spec, fill, refusal, revision, settle, undo};
 use crate::world::{World, moves, shop, standbys};
-use jaco_model::entity::{Part, PartKind};
+use jaco_model::entity::{Part, PartKind, Role};
 use jaco_model::local_backup::OmissionReason;
-use jaco_model::spec::{DeploymentSpec, ProjectData};
+use jaco_model::spec::{DeploymentSpec, Mount, ProjectData};
 use jaco_state::{DataGroup, host_of};
 use std::time::Duration;
 
@@ -78,16 +78,16 @@ fn a_project_gets_back_only_the_members_that_the_code_could_reach() {
 }
 
 #[test]
-fn a_standby_follows_the_earlier_data_and_only_the_replaced_primary_expires() {
+fn a_standby_follows_the_earlier_data_and_the_old_one_expires_with_its_primary() {
     let db = "db volume=data standby=manual";
     let mut world = deployed(revision(&[db, "web image=1"]), revision(&[db, "web image=2"]), &[]);
     undo(&mut world, None);
     rest(&mut world);
     let group = only_group(&world);
     assert!(world.state.whole_standby(&group.key).is_some());
-    let copies = world.state.volume_copies.values();
-    let of_undo = copies.filter(|copy| copy.is_retired_by_undo);
-    assert_eq!(Vec::from_iter(of_undo.map(|copy| Some(copy.key.node.clone()))), [group.node]);
+    let retired = world.state.volume_copies.values().filter(|copy| copy.role == Role::Retired);
+    let expiries = retired.map(|copy| world.state.copy_expires_at(copy));
+    assert_eq!(Vec::from_iter(expiries.map(|time| time.is_some())), [true, true]);
 }
 
 #[test]
@@ -149,4 +149,26 @@ fn data_with_backups_turned_off_stays_and_other_omitted_data_refuses() {
     let world = deployed(outside("web image=1"), outside("web image=2"), &[]);
     let fault = refusal(&world, 1);
     assert!(fault.message.ends_with(&OmissionReason::OutsideProject.to_string()), "{fault}");
+}
+
+#[test]
+fn a_reached_file_outside_the_groups_refuses_unless_it_is_configuration() {
+    let with_file = |path: &str, after: &str| {
+        let [first, second] = [1, 2].map(|image| {
+            let mut spec = revision(&[DB, FILES, &format!("web image={image} after={after}")]);
+            let file = Mount { target: path.to_owned(), ..jaco_fixtures::bind(path) };
+            spec.services.get_mut("files").unwrap().container.mounts.push(file);
+            spec
+        });
+        deployed(first, second, &[])
+    };
+    let staying = |world: World| {
+        let way = world.state.way_back(&shop(), None).unwrap();
+        Vec::from_iter(way.staying.into_iter().map(|own| own.reason))
+    };
+    let fault = refusal(&with_file("/srv/app.db", "files"), 1);
+    assert!(fault.message.contains("/srv/app.db is mounted as a single file"), "{fault}");
+    assert!(staying(with_file("/srv/app.db", "db")).is_empty());
+    let config = OmissionReason::ConfigFile("/srv/app.conf".to_owned());
+    assert_eq!(staying(with_file("/srv/app.conf", "files")), [config]);
 }

@@ -234,6 +234,7 @@ fn replace_code_and_data(
     // All have the same locked services.
     let first = operations[0];
     let mut replaced_data: Vec<ReplacedPart> = Vec::new();
+    let mut retired = Vec::new();
     for operation in operations {
         // An earlier switch has ended the lost instances, which all locks have.
         let before = tx.state.clone();
@@ -241,9 +242,12 @@ fn replace_code_and_data(
             .ok_or_else(|| restores::changed(operation))?;
         switch::replace_data(tx, &before, &lock);
         replaced_data.extend(replaced_parts(&before, tx.state, operation, &lock.group));
+        retired.extend(retired_standby_copies(&before, tx.state, &operation.group));
     }
-    for retired in replaced_data.iter().filter_map(|part| part.retired.as_ref()) {
-        let copy = VolumeCopy::clone(&tx.state.volume_copies[&retired.key]);
+    retired
+        .extend(replaced_data.iter().filter_map(|part| Some(part.retired.as_ref()?.key.clone())));
+    for key in &retired {
+        let copy = VolumeCopy::clone(&tx.state.volume_copies[key]);
         tx.state.put(VolumeCopy { is_retired_by_undo: true, ..copy });
     }
     restores::request_start_of_locked(tx, first);
@@ -279,6 +283,15 @@ fn replaced_parts(
         replaced.push(ReplacedPart { part: incoming.part, name, retired });
     }
     replaced
+}
+
+/// Returns the copies that a switch has taken from a group's standby, unless they may be the last ones.
+fn retired_standby_copies(before: &State, after: &State, group: &GroupKey) -> Vec<CopyKey> {
+    let standby = before.standbys.get(group).filter(|standby| before.source_has_data(standby));
+    let Some(place) = standby.and_then(|standby| standby.place.as_ref()) else { return Vec::new() };
+    let mut keys = place.copies.clone();
+    keys.retain(|key| after.volume_copies.get(key).is_some_and(|copy| copy.role == Role::Retired));
+    keys
 }
 
 /// Returns true for an operation that has ended with another one of its undo, since the caller has read it.

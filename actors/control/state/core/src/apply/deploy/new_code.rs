@@ -16,7 +16,7 @@ use super::schedule::stale;
 use crate::apply::{Tx, events};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::rules::data::project_group::has_started;
-use crate::rules::deploy::new_code::{has_same_image, reached_data};
+use crate::rules::deploy::new_code::{Reach, has_same_image};
 use crate::{DataGroup, State, is_up_to_date, wanted_count};
 use jaco_model::entity::{Instance, Replica, RevisionRecord};
 use jaco_model::new_code::{DeployBackup, NewCode, NoBackup};
@@ -36,11 +36,15 @@ pub(in crate::apply) fn request_backups(tx: &mut Tx<'_>, name: &DeploymentName, 
     if services.is_empty() {
         return;
     }
-    let earlier = state.at_revision(name, previous.number);
-    let data = earlier.map(|earlier| earlier.local_data(name)).unwrap_or_default();
-    if data.is_empty() {
+    let Some(earlier) = state.at_revision(name, previous.number) else { return };
+    let data = earlier.local_data(name);
+    let mut ungrouped = earlier.ungrouped_data(name);
+    ungrouped.retain(|own| !own.omission.reason.is_harmless());
+    if data.is_empty() && ungrouped.is_empty() {
         return;
     }
+    let reach = Reach::of(&previous.spec, &record.spec, &services);
+    ungrouped.retain(|own| reach.has_ungrouped(&own.source));
     let last_request = state.deploys(name).first().map_or(0, |(_, code)| code.request);
     let mut code = NewCode {
         request: tx.unique_number().max(last_request.saturating_add(1)),
@@ -48,13 +52,13 @@ pub(in crate::apply) fn request_backups(tx: &mut Tx<'_>, name: &DeploymentName, 
         services,
         reached: BTreeSet::new(),
         backups: BTreeMap::new(),
-        omissions: Vec::new(),
+        omissions: ungrouped.into_iter().map(|own| own.omission).collect(),
         has_run: false,
         awaited_since: None,
     };
     let first_state =
         if is_skipped { DeployBackup::Missing(NoBackup::Skipped) } else { DeployBackup::Pending };
-    for reached in reached_data(data, &previous.spec, &record.spec, &code.services) {
+    for reached in data.iter().filter(|own| reach.has_group(&own.group)) {
         let Some(node) = node_with_files(&state, &reached.group) else { continue };
         code.reached.extend(reached.group.services.iter().cloned());
         match reached.to_omission() {

@@ -1,7 +1,7 @@
 //! The data that local backups have, and the form in which a node joins it for one (ADR 0134).
 //!
 //! Services that share data are covered or left out together. The one exception is a mount of the
-//! project's source code, which is left out alone.
+//! project's source code, which is left out alone. `ungrouped_data.rs` has the data outside all groups.
 //!
 //! Tested by `tests/state/data/local_backups.rs`.
 
@@ -211,32 +211,38 @@ impl Coverage<'_> {
             // A relative path may begin with `..`.
             path.starts_with(at.absolute(relative)) && path.starts_with(&at.directory)
         });
-        is_bound || self.project_directories().iter().any(|project| path.starts_with(project))
+        let projects = project_directories(self.record, self.applied_from);
+        is_bound || projects.iter().any(|project| path.starts_with(project))
     }
 
-    /// A spec has no build contexts, so the name decides. A known database has no code in the project.
     fn is_source_code(&self, part: &Part, source: &DataSource) -> bool {
         let Some(path) = source.directory().map(Path::new) else { return false };
         let service = self.record.spec.services.get(&part.service);
-        let is_database =
-            service.is_some_and(|own| Database::of_image(&own.container.image).is_some());
-        self.project_directories().iter().any(|project| {
-            let has_usual_name = SOURCE_DIRECTORIES.iter().any(|name| path == project.join(name));
-            path == *project || (has_usual_name && !is_database)
-        })
-    }
-
-    /// Leaves out a directory such as `/srv`, which has the files of other programs too.
-    fn project_directories(&self) -> BTreeSet<&Path> {
-        let bound = self.record.spec.bound_paths().into_values();
-        let all = bound.map(|at| at.directory.as_str()).chain([self.applied_from]);
-        let specific = all.filter(|directory| is_specific_data(directory));
-        specific.map(Path::new).filter(|directory| directory.is_absolute()).collect()
+        let projects = project_directories(self.record, self.applied_from);
+        projects.iter().any(|project| has_source_code(project, path, service))
     }
 
     fn services(&self, group: &DataGroup) -> Vec<&ServiceSpec> {
         group.services.iter().filter_map(|name| self.record.spec.services.get(name)).collect()
     }
+}
+
+/// Leaves out a directory such as `/srv`, which has the files of other programs too.
+pub(super) fn project_directories<'a>(
+    record: &'a RevisionRecord,
+    applied_from: &'a str,
+) -> BTreeSet<&'a Path> {
+    let bound = record.spec.bound_paths().into_values();
+    let all = bound.map(|at| at.directory.as_str()).chain([applied_from]);
+    let specific = all.filter(|directory| is_specific_data(directory));
+    specific.map(Path::new).filter(|directory| directory.is_absolute()).collect()
+}
+
+/// A spec has no build contexts, so the name decides. A known database has no code in the project.
+pub(super) fn has_source_code(project: &Path, path: &Path, service: Option<&ServiceSpec>) -> bool {
+    let is_database = service.is_some_and(|own| Database::of_image(&own.container.image).is_some());
+    let has_usual_name = SOURCE_DIRECTORIES.iter().any(|name| path == project.join(name));
+    path == project || (has_usual_name && !is_database)
 }
 
 fn named_parts(group: &DataGroup) -> Vec<&(Part, DataSource)> {

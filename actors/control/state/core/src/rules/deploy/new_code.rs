@@ -11,7 +11,7 @@
 
 mod reach;
 
-pub(crate) use reach::reached_data;
+pub(crate) use reach::Reach;
 
 use crate::State;
 use jaco_model::entity::{Deployment, Instance, RevisionRecord, RevisionStatus};

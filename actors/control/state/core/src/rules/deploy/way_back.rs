@@ -209,20 +209,19 @@ fn choose(state: &State, name: &DeploymentName, to: Revision) -> Result<WayBack,
     let newest_change = newest.ok_or_else(|| refusals::unchanged(to))?.number;
 
     let data = target_data::of(state, target);
-    let changes = changes::since(state, target, &data);
+    let changes = changes::since(state, target);
     let groups = state.groups_of(name);
-    let mut staying = Vec::new();
+    let mut staying = staying_ungrouped(state, target, &changes)?;
     let mut changed = Vec::new();
     for own in &data {
         let Some(first) = changes.iter().find(|change| change.has_changed(own)) else { continue };
         if let Some(omission) = first.harmless_omission(own) {
-            staying.push(omission);
+            add_once(&mut staying, omission);
         } else {
             own.check_still_mounted(state, &groups, &changes)?;
             changed.push((own, first));
         }
     }
-    staying.dedup();
 
     let mut returning = Vec::new();
     let mut locked_services = other_code::services(state, target, &changes);
@@ -239,6 +238,34 @@ fn choose(state: &State, name: &DeploymentName, to: Revision) -> Result<WayBack,
     }
     state.check_other_code_can_stop(target)?;
     Ok(WayBack { to, newest_change, groups: returning, staying, locked_services })
+}
+
+/// Returns the changed data outside the groups, none of which can return. Fails if some is lasting data.
+fn staying_ungrouped(
+    state: &State,
+    target: &RevisionRecord,
+    changes: &[Change<'_>],
+) -> Result<Vec<Omission>, Fault> {
+    let name = &target.spec.name;
+    let earlier = state.at_revision(name, target.number);
+    let mut staying = Vec::new();
+    for data in earlier.iter().flat_map(|earlier| earlier.ungrouped_data(name)) {
+        let first =
+            changes.iter().find(|change| change.has_changed_ungrouped(state, target, &data.source));
+        let Some(first) = first else { continue };
+        if !data.omission.reason.is_harmless() {
+            return Err(refusals::ungrouped(first.record, &data.omission));
+        }
+        add_once(&mut staying, data.omission);
+    }
+    Ok(staying)
+}
+
+/// Each replica and each mount of a service may have the same omission.
+fn add_once(omissions: &mut Vec<Omission>, omission: Omission) {
+    if !omissions.contains(&omission) {
+        omissions.push(omission);
+    }
 }
 
 /// Data of the target revision, with the first later revision that has changed it.

@@ -7,7 +7,7 @@ use jaco_fixtures::data::{backup_spec, change, group_key, mount};
 use jaco_model::access::Rights;
 use jaco_model::catalog::Member;
 use jaco_model::command::{Command, DataChange, DataReport, NewRestore};
-use jaco_model::entity::{GroupKey, Part, PartKind};
+use jaco_model::entity::{GroupKey, Part, PartKind, Volume};
 use jaco_model::local_backup::{
     Incarnation, LOCAL_MAX_PAUSE, LOCAL_TARGET, LocalBackup, LocalRepository, Omission,
     OmissionReason, RepositoryKey,
@@ -128,6 +128,56 @@ fn each_setting_that_leaves_data_out_has_its_reason() {
         world.start("shop", "db", 0);
         let data = world.state().local_data(&"shop".into());
         assert_eq!(Vec::from_iter(data.into_iter().map(|own| own.omission)), [expected]);
+    }
+}
+
+#[test]
+fn writable_data_outside_the_groups_has_its_reason() {
+    use OmissionReason::{ConfigFile, RemoteStorage, SingleFile, TurnedOff};
+    let file = |path: &str| Mount { target: path.to_owned(), ..bind(path) };
+    let mounting = |mounts| spec("shop", &[("db", mounts)]);
+    let database = "/srv/shop/data/app.db";
+    let config = "/srv/shop/nginx.conf";
+    let mut remote = mounting(vec![mount("data")]);
+    remote.volumes.get_mut("data").unwrap().driver_opts.insert("type".into(), "nfs".into());
+    for (spec, expected) in [
+        (mounting(vec![file(database)]), Some(SingleFile(database.into()))),
+        (mounting(vec![file(database), bind("/srv/shop")]), Some(SingleFile(database.into()))),
+        (mounting(vec![file(database), bind("/srv/shop/data")]), None),
+        (mounting(vec![Mount { read_only: true, ..file(database) }]), None),
+        (mounting(vec![file(config)]), Some(ConfigFile(config.into()))),
+        (remote.clone(), Some(RemoteStorage("volume data".into()))),
+        (DeploymentSpec { without_local_backup: ["db".into()].into(), ..remote }, Some(TurnedOff)),
+    ] {
+        let omissions = with_spec(spec).state().ungrouped_omissions(&"shop".into());
+        let reasons = Vec::from_iter(omissions.into_iter().map(|omission| omission.reason));
+        assert_eq!(reasons, Vec::from_iter(expected));
+    }
+}
+
+#[test]
+fn an_upload_is_data_once_it_is_written() {
+    use OmissionReason::{SourceCode, WrittenUpload};
+    let cases = [("app.db", WrittenUpload("./app.db".into())), ("src", SourceCode("./src".into()))];
+    for (path, expected) in cases {
+        let file = jaco_fixtures::project_file(path, "1");
+        let written = Volume {
+            name: file.copy_name(&"shop".into()).unwrap(),
+            node: "n1".into(),
+            deployment: "shop".into(),
+            key: format!("./{path}"),
+            driver: Volume::FILE_DRIVER.to_owned(),
+            created_at: WallMs(1),
+            removing: false,
+            slot: None,
+            adopted: false,
+        };
+        let plain = spec("shop", &[("db", vec![mount("data")])]);
+        let world = with_spec(with(plain, "db", |db| db.container.files.push(file)));
+        let mut state = jaco_state::State::clone(world.state());
+        assert!(state.ungrouped_omissions(&"shop".into()).is_empty());
+        state.volumes.insert((written.name.clone(), written.node.clone()), Arc::new(written));
+        assert_eq!(state.ungrouped_omissions(&"shop".into())[0].reason, expected);
     }
 }
 

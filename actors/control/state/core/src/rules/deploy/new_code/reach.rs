@@ -8,33 +8,57 @@
 //! A service uses its prerequisites, and the services that its environment names. Both revisions count,
 //! because the new one may rename a service, or drop a mount or a dependency.
 
-use crate::LocalData;
+use crate::DataGroup;
 use jaco_model::ServiceName;
-use jaco_model::data::declared_data;
+use jaco_model::data::{DataSource, DataUse, declared_data};
 use jaco_model::database::Database;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use std::collections::BTreeSet;
 
-/// Returns those of the `previous` revision's `data` that the `changed` services of `next` can reach.
-pub(crate) fn reached_data(
-    mut data: Vec<LocalData>,
-    previous: &DeploymentSpec,
-    next: &DeploymentSpec,
-    changed: &BTreeSet<ServiceName>,
-) -> Vec<LocalData> {
-    let may_reach_all =
-        |service: &ServiceSpec| service.depends_on.is_empty() && !is_database(next, service);
-    if changed.iter().filter_map(|name| next.services.get(name)).any(may_reach_all) {
-        return data;
+/// The reach of some services with new code.
+#[derive(Debug)]
+pub(crate) struct Reach<'a> {
+    /// `None` stands for all services of both revisions.
+    used: Option<BTreeSet<ServiceName>>,
+    /// The mounts of those services in the new revision.
+    mounts: Vec<DataUse<'a>>,
+}
+
+impl<'a> Reach<'a> {
+    /// Finds that of the `changed` services of `next`, which follows `previous`.
+    pub(crate) fn of(
+        previous: &DeploymentSpec,
+        next: &'a DeploymentSpec,
+        changed: &BTreeSet<ServiceName>,
+    ) -> Reach<'a> {
+        let may_reach_all =
+            |service: &ServiceSpec| service.depends_on.is_empty() && !is_database(next, service);
+        let used = if changed.iter().filter_map(|name| next.services.get(name)).any(may_reach_all) {
+            None
+        } else {
+            Some(used_services([previous, next], changed))
+        };
+        let mut mounts = Vec::new();
+        for service in next.services.values() {
+            if used.as_ref().is_none_or(|used| used.contains(&service.name)) {
+                mounts.extend(declared_data(next, service));
+            }
+        }
+        Reach { used, mounts }
     }
-    let used = used_services([previous, next], changed);
-    let used_specs = used.iter().filter_map(|name| next.services.get(name));
-    let mounts = Vec::from_iter(used_specs.flat_map(|service| declared_data(next, service)));
-    data.retain(|LocalData { group, .. }| {
+
+    /// Returns true if it has a group of an earlier revision.
+    pub(crate) fn has_group(&self, group: &DataGroup) -> bool {
+        let Some(used) = &self.used else { return true };
+        let is_mounted = |part: &DataSource| self.mounts.iter().any(|mount| mount.reaches(part));
         group.services.iter().any(|service| used.contains(service))
-            || group.parts.iter().any(|(_, part)| mounts.iter().any(|mount| mount.reaches(part)))
-    });
-    data
+            || group.parts.iter().any(|(_, part)| is_mounted(part))
+    }
+
+    /// Returns true if one of its services can write to data outside the groups.
+    pub(crate) fn has_ungrouped(&self, source: &DataSource) -> bool {
+        self.mounts.iter().any(|mount| mount.is_writable && mount.source == *source)
+    }
 }
 
 /// Returns the `changed` services and all that they use.

@@ -10,8 +10,9 @@
 //! a plain rollback that has brought undone code back.
 
 use super::target_data::{Mounted, TargetData};
-use crate::rules::deploy::new_code::{has_same_image, reached_data};
-use crate::{LocalData, State};
+use crate::State;
+use crate::rules::deploy::new_code::{Reach, has_same_image};
+use jaco_model::data::DataSource;
 use jaco_model::entity::RevisionRecord;
 use jaco_model::local_backup::{Omission, OmissionReason};
 use jaco_model::new_code::{DeployBackup, NewCode, NoBackup};
@@ -30,8 +31,7 @@ pub(super) struct Change<'a> {
 pub(super) enum ChangeKind<'a> {
     Deploy(&'a NewCode),
     Undo,
-    /// Has the data that the images could reach.
-    Unrecorded(Vec<LocalData>),
+    Unrecorded(Reach<'a>),
 }
 
 impl Change<'_> {
@@ -41,7 +41,26 @@ impl Change<'_> {
                 data.services().iter().any(|own| code.reached.contains(own))
             }
             ChangeKind::Undo => data.mounts.iter().any(|mounted| self.has_replaced(mounted)),
-            ChangeKind::Unrecorded(reached) => reached.contains(&data.local),
+            ChangeKind::Unrecorded(reach) => reach.has_group(&data.local.group),
+        }
+    }
+
+    /// Does the same for data of `target` outside its groups. The record of a deploy cannot tell,
+    /// because an upload may have been written only since.
+    pub(super) fn has_changed_ungrouped(
+        &self,
+        state: &State,
+        target: &RevisionRecord,
+        source: &DataSource,
+    ) -> bool {
+        match &self.kind {
+            ChangeKind::Deploy(code) => {
+                let previous = state.revision(&target.spec.name, code.previous);
+                let previous = previous.map_or(target, |record| &**record);
+                Reach::of(&previous.spec, &self.record.spec, &code.services).has_ungrouped(source)
+            }
+            ChangeKind::Undo => false,
+            ChangeKind::Unrecorded(reach) => reach.has_ungrouped(source),
         }
     }
 
@@ -66,9 +85,8 @@ impl Change<'_> {
             | DeployBackup::Missing(NoBackup::Omitted(omissions)) => omissions.as_slice(),
             DeployBackup::Pending | DeployBackup::Missing(_) => &[],
         });
-        // Source code is left out alone, and says nothing about the other data of its services.
         let is_own = |omission: &&Omission| {
-            !matches!(omission.reason, OmissionReason::SourceCode(_))
+            !omission.reason.is_of_one_mount()
                 && omission.services.iter().any(|service| data.services().contains(service))
         };
         code.omissions.iter().chain(of_nodes).find(is_own).map(|omission| &omission.reason)
@@ -107,11 +125,7 @@ impl State {
 }
 
 /// Returns the changes after `target`, oldest first.
-pub(super) fn since<'a>(
-    state: &'a State,
-    target: &'a RevisionRecord,
-    data: &[TargetData],
-) -> Vec<Change<'a>> {
+pub(super) fn since<'a>(state: &'a State, target: &'a RevisionRecord) -> Vec<Change<'a>> {
     let later = state.revisions_of(&target.spec.name).filter(|own| own.number > target.number);
     let mut changes = Vec::new();
     let mut last_run = target;
@@ -120,9 +134,8 @@ pub(super) fn since<'a>(
             let services = record.spec.services.keys();
             let new = services.filter(|service| !has_same_image(record, last_run, service));
             let new = BTreeSet::from_iter(new.cloned());
-            let all = Vec::from_iter(data.iter().map(|own| own.local.clone()));
-            let reached = reached_data(all, &last_run.spec, &record.spec, &new);
-            changes.push(Change { record, kind: ChangeKind::Unrecorded(reached) });
+            let reach = Reach::of(&last_run.spec, &record.spec, &new);
+            changes.push(Change { record, kind: ChangeKind::Unrecorded(reach) });
         }
         changes.extend(recorded_kind(record).map(|kind| Change { record, kind }));
         last_run = record;

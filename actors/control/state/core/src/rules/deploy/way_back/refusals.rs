@@ -128,15 +128,28 @@ pub(super) fn no_backup(
     changed_in: &RevisionRecord,
     reason: &str,
 ) -> Fault {
-    let message = format!(
-        "the data of {} has no backup from before revision {}, because {reason}",
-        prose::list(data.services()),
-        changed_in.number
-    );
-    let fault = Fault::new(ErrorCode::NotFound, message).about_backup();
+    let fault = lack_of_backup(data.services(), changed_in, reason);
     let member = data.services().iter().find(|service| group.members().contains(service));
     let subject = member.map_or_else(|| group.key.clone(), |member| group.key.with_service(member));
     with_other_backups(state, group, &subject, changed_in, fault)
+}
+
+pub(super) fn ungrouped(changed_in: &RevisionRecord, omission: &Omission) -> Fault {
+    let hint = format!(
+        "if the new code has not changed that mount, `jaco volume restore {}/ --target \
+         {LOCAL_TARGET} --at ID` takes the other data back",
+        changed_in.spec.name
+    );
+    lack_of_backup(&omission.services, changed_in, &omission.reason.to_string()).with("hint", hint)
+}
+
+fn lack_of_backup(services: &[ServiceName], changed_in: &RevisionRecord, reason: &str) -> Fault {
+    let message = format!(
+        "the data of {} has no backup from before revision {}, because {reason}",
+        prose::list(services),
+        changed_in.number
+    );
+    Fault::new(ErrorCode::NotFound, message).about_backup()
 }
 
 pub(super) fn copies_gone(state: &State, group: &DataGroup, undo: &RevisionRecord) -> Fault {
