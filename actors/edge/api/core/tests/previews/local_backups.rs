@@ -28,7 +28,11 @@ fn an_incarnation_lasts_as_long_as_the_data() {
     for deletes_volumes in [false, true] {
         let mut world = World::running(DB);
         let first = world.state.incarnation_of(&shop());
-        world.delete(deletes_volumes);
+        if deletes_volumes {
+            crate::retired_deployments::retire(&mut world);
+        } else {
+            world.delete(false);
+        }
         world.apply(&world.compile(DB));
         assert_eq!(world.state.incarnation_of(&shop()) != first, deletes_volumes);
     }

@@ -64,7 +64,7 @@ fn finish_tasks(world: &mut World) {
     }
 }
 
-fn retire(world: &mut World) {
+pub(crate) fn retire(world: &mut World) {
     world.delete(true);
     finish_tasks(world);
 }

@@ -92,16 +92,20 @@ fn a_standby_follows_the_earlier_data_and_the_old_one_expires_with_its_primary()
 
 #[test]
 fn moved_data_returns_on_its_new_node_while_the_old_one_can_be_read() {
-    let db = "db volume=data";
-    let mut world = deployed(revision(&[db, "web image=1"]), revision(&[db, "web image=2"]), &[]);
-    let new = other_host(&world);
-    assert_eq!(moves::run(&mut world, &revision(&[]), &format!("db to {new}")), "");
-    rest(&mut world);
-    let old = other_host(&world);
-    world.set_alive(old, false);
+    let moved = || {
+        let db = "db volume=data";
+        let mut world =
+            deployed(revision(&[db, "web image=1"]), revision(&[db, "web image=2"]), &[]);
+        let new = other_host(&world);
+        assert_eq!(moves::run(&mut world, &revision(&[]), &format!("db to {new}")), "");
+        rest(&mut world);
+        (world, new)
+    };
+    let (mut world, _) = moved();
+    world.set_alive(other_host(&world), false);
     assert!(refusal(&world, 1).message.starts_with("the earlier data of shop/db is on"));
-    world.set_alive(old, true);
 
+    let (mut world, new) = moved();
     undo(&mut world, None);
     assert_eq!(replaced(&world), ["data"]);
     assert_eq!(host_of(&world.state, &only_group(&world).node.unwrap()), new);
