@@ -5,6 +5,7 @@ use crate::volumes::Volumes;
 use crate::{moves, standbys};
 use jaco_agents::engine_fault;
 use jaco_model::Fault;
+use jaco_runtime::ScratchVolume;
 
 pub(crate) async fn run(volumes: &Volumes) -> Result<(), Fault> {
     if matches!(volumes.directory.try_exists(), Ok(false)) {
@@ -18,6 +19,7 @@ pub(crate) async fn run(volumes: &Volumes) -> Result<(), Fault> {
     needed.extend(volumes.state().data_groups.keys().map(ToString::to_string));
     let is_needed = |owner: &str| {
         needed.contains(owner)
+            || ScratchVolume::is_in_use(owner)
             || moves::is_open_owner(&volumes.state(), owner)
             || owner.starts_with(standbys::OWNER_PREFIX)
     };

@@ -22,9 +22,6 @@ pub struct Clocks {
 }
 
 impl Clocks {
-    /// A step of this length passes a whole night in any time zone.
-    pub const PAST_A_NIGHT: Duration = Duration::from_hours(27);
-
     /// Restarts all daemons as the binary under test, under libfaketime with an offset of zero.
     pub fn install(c: &mut Cluster) -> Result<Clocks> {
         let library = Program::fetch("faketime", "faketime")?.plug_ins("faketime");

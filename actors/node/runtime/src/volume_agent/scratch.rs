@@ -4,7 +4,12 @@ use super::{REMOVE_AGAIN_AFTER, VolumeLayout, refusal};
 use crate::engine::Engine;
 use jaco_kit::{Entropy, task};
 use jaco_runtime_core::EngineFault;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+
+/// The owners of this daemon's scratch volumes. A session may begin while the daemon still removes
+/// those of the one before.
+static OWNERS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// A work volume that is removed when this value is dropped. No group owns it, so the next daemon
 /// removes one that a killed daemon has left.
@@ -19,9 +24,15 @@ impl ScratchVolume {
     pub async fn create(engine: &Engine) -> Result<ScratchVolume, EngineFault> {
         let random = Entropy.seed().map_err(|error| refusal(error.to_string()))?;
         let owner = format!("session {random:016x}");
+        OWNERS.lock().unwrap_or_else(PoisonError::into_inner).insert(owner.clone());
         let mut volume = ScratchVolume { engine: engine.clone(), owner, name: String::new() };
         volume.name = engine.ensure_work_volume(&volume.owner, BTreeMap::new()).await?;
         Ok(volume)
+    }
+
+    /// Returns true for the owner of a scratch volume that this daemon still uses.
+    pub fn is_in_use(owner: &str) -> bool {
+        OWNERS.lock().unwrap_or_else(PoisonError::into_inner).contains(owner)
     }
 
     pub fn name(&self) -> &str {
@@ -44,6 +55,7 @@ impl ScratchVolume {
 
 impl Drop for ScratchVolume {
     fn drop(&mut self) {
+        OWNERS.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.owner);
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let engine = self.engine.clone();
         let owner = std::mem::take(&mut self.owner);

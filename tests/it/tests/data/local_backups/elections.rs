@@ -5,9 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::cluster::clocks::Clocks;
 use jaco_it::{Cluster, Node, list, pause, probe, repeat_during, with_cluster};
-use jaco_lab::{ChildGuard, ImageFiles, until, until_every};
+use jaco_lab::{ChildGuard, Host, ImageFiles, until, until_every};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
@@ -16,11 +15,13 @@ use super::{TIMEOUT, back_up, backups};
 const IMAGE: &str = "etcd:3";
 const MEMBERS: [&str; 3] = ["one", "two", "three"];
 
-/// A node notices the time within a minute, and waits up to three for its turn.
-const NIGHT_TIMEOUT: Duration = Duration::from_mins(6);
+/// A node waits up to three minutes for its turn.
+const NIGHT_TIMEOUT: Duration = Duration::from_mins(4);
 
 /// A follower starts an election at most twice its election timeout after the last heartbeat.
 const ELECTION_TIME: Duration = Duration::from_secs(2);
+
+const DAY_MS: u64 = 86_400_000;
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -35,10 +36,10 @@ fn etcd_on_one_host_elects_no_leader_during_a_night() -> Result<()> {
 }
 
 fn a_night_changes_no_term(c: &mut Cluster) -> Result<()> {
-    let clocks = Clocks::install(c)?;
-    let c = &*c;
     deploy(c)?;
-    let client = Client { node: c.node(0), container: c.node(0).container("store", "client")?.id };
+    let container = c.node(0).container("store", "client")?.id;
+    let host = c.node(0).host().clone();
+    let client = Client { host, container };
     until("the first write", TIMEOUT, || Ok(client.write().ok()))?;
     // A first backup has a time of its own. After these, the next ones are those of the night.
     for member in &MEMBERS[..c.nodes().len()] {
@@ -53,7 +54,7 @@ fn a_night_changes_no_term(c: &mut Cluster) -> Result<()> {
     };
     repeat_during(write, || {
         // All backups are due at once, so only the turns of the nodes keep them apart.
-        clocks.set_all_ahead(c, Clocks::PAST_A_NIGHT)?;
+        miss_a_night(c)?;
         await_nightly_backups(c.node(0))?;
         pause(ELECTION_TIME);
         Ok(())
@@ -107,6 +108,27 @@ fn member_service(name: &str, node: &Node) -> Value {
     }))
 }
 
+/// Dates each node's last attempt two days back. A shifted clock would not do, because the daemon asks
+/// the engine for the events of a pause by the time that both share.
+fn miss_a_night(c: &mut Cluster) -> Result<()> {
+    let nodes = Vec::from_iter(0..c.nodes().len());
+    for node in nodes.iter().copied() {
+        let mut file = c.node(node).daemon_dir().join("local-backups");
+        c.node_mut(node).daemon().stop()?;
+        // The store has one cluster, and that has one repository.
+        for _ in 0..2 {
+            file = fs::read_dir(&file)?.next().context("the store is empty")??.path();
+        }
+        file.push("record.json");
+        let mut record: Value = serde_json::from_slice(&fs::read(&file)?)?;
+        let began_at = record["began_at"].as_u64().context("no attempt is recorded")?;
+        record["began_at"] = json!(began_at - 2 * DAY_MS);
+        fs::write(&file, record.to_string())?;
+    }
+    nodes.iter().try_for_each(|node| c.node_mut(*node).daemon().start_again())?;
+    c.healthy(&nodes).map(drop)
+}
+
 fn await_nightly_backups(node: &Node) -> Result<()> {
     let has_all = || {
         for member in MEMBERS {
@@ -122,12 +144,12 @@ fn await_nightly_backups(node: &Node) -> Result<()> {
 }
 
 /// Runs `etcdctl` in a container beside the members.
-struct Client<'a> {
-    node: &'a Node,
+struct Client {
+    host: Host,
     container: String,
 }
 
-impl Client<'_> {
+impl Client {
     fn write(&self) -> Result<()> {
         self.run(&["put", "order", "tea"]).map(drop)
     }
@@ -149,7 +171,7 @@ impl Client<'_> {
     fn run(&self, args: &[&str]) -> Result<String> {
         let endpoints = MEMBERS.map(|member| format!("http://{member}:2379")).join(",");
         let program = ["exec", &self.container, "/usr/bin/etcdctl", "--endpoints", &endpoints];
-        self.node.host().docker_output(&[&program[..], args].concat())
+        self.host.docker_output(&[&program[..], args].concat())
     }
 }
 

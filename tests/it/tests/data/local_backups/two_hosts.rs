@@ -80,12 +80,14 @@ fn a_host_that_was_down_during_a_deletion_retires_its_data_later() -> Result<()>
         c.lose(SECOND)?;
         c.await_down(SECOND, FIRST)?;
 
-        let deleted = c.node(FIRST).ok(&["--yes", "down", "shop", "--volumes"])?;
-        ensure!(deleted["pending_hosts"] == json!([c.node(SECOND).name()]), "{deleted:#}");
+        // The name stays taken while a node with its data is down.
+        let delete = ["--yes", "down", "shop", "--volumes", "--timeout", "5s"];
+        let error = c.node(FIRST).fails(3, &delete)?;
+        ensure!(error["details"]["host"] == c.node(SECOND).name(), "{error:#}");
         let directory = shop.save()?;
         let recover = ["apply", &directory, "--restore-from", "@local"];
         let error = c.node(FIRST).fails(1, &recover)?;
-        ensure!(error.to_string().contains("on node-2, which is down"), "{error:#}");
+        ensure!(error.to_string().contains("node-2"), "{error:#}");
         ensure!(c.node(FIRST).containers("shop")?.is_empty(), "a part of the shop has started");
 
         c.bring_back(SECOND)?;

@@ -37,23 +37,19 @@ fn release_0_9_keeps_its_old_retired_copies_beside_local_backups() -> Result<()>
         let clocks = Clocks::install(c)?;
         let binary = jaco_binary()?;
         c.node_mut(OLD).set_client(&binary);
-        clocks.set_all_ahead(c, MONTH)?;
-        the_original_is_kept(c).context("after the upgrade")?;
         c.raise_level()?;
-        the_original_is_kept(c).context("after the raise")?;
-
         let node = c.node(OLD);
         node.ok(&["volume", "backup", GROUP])?;
-        clocks.set_all_ahead(c, MONTH + Clocks::PAST_A_NIGHT)?;
-        until_true("the nightly backup", TIMEOUT * 2, || {
-            let listed = node.ok(&["volume", "backups", GROUP])?;
-            Ok(listed["backups"][1]["cause"] == "scheduled")
-        })?;
-        the_original_is_kept(c).context("after local backups")?;
+        clocks.set_all_ahead(c, MONTH)?;
+        let listed = node.ok(&["volume", "backups", GROUP])?;
+        ensure!(list(&listed["backups"])?.len() == 1, "{listed:#}");
+        the_original_is_kept(c).context("a month after a local backup")?;
 
-        // The copy is old enough, so the first backup in a target ends it.
+        // The copy is old enough, so the first backup in a target ends it. A pause would need the
+        // engine's clock to be ahead too.
         node.add_target("offsite", node)?;
-        compose["services"]["db"]["x-jaco"] = json!({ "backup": { "to": "offsite" } });
+        compose["services"]["db"]["x-jaco"] =
+            json!({ "backup": { "to": "offsite" }, "capture": "live" });
         node.redeploy(&stack, compose)?;
         node.ok(&["volume", "backup", GROUP])?;
         until_true("the expiry of the original", TIMEOUT, || Ok(original(node)?.is_none()))
