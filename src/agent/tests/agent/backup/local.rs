@@ -51,5 +51,5 @@ fn only_the_spools_of_the_named_backup_are_removed() {
     }
     let work = vec![site.data.join("absent"), site.work()];
     site.daemon.run(Task::RemoveSpools { group: "shop/@local".to_owned(), work }).unwrap();
-    assert_eq!(spools.map(|spool| spool.exists()), [false, true]);
+    assert_eq!(spools.map(|spool| spool.try_exists().unwrap()), [false, true]);
 }
