@@ -1,9 +1,11 @@
 //! Runs `docker build` for one image and platform.
 
+use super::context;
 use super::docker::not_started;
 use crate::Globals;
 use crate::output::notice;
 use jaco_manifest::{BuildStep, Loaded, ObjectSource};
+use jaco_model::Fault;
 use jaco_model::image::{canonical_reference, familiar};
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
@@ -31,6 +33,12 @@ impl<'a> Builder<'a> {
         let is_buildx =
             help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--load"));
         Builder { globals, loaded, is_buildx, done: Vec::new() }
+    }
+
+    /// Fails if the build would read JACO's copies of a host directory.
+    pub(crate) fn check_context(&self, step: &BuildStep) -> Result<(), Fault> {
+        context::check(&self.loaded.compose_dir, &step.build, self.is_buildx)
+            .map_err(|fault| fault.with_service(&step.service))
     }
 
     pub(crate) fn run(&mut self, step: &'a BuildStep, target: &Target) -> io::Result<()> {

@@ -3,6 +3,7 @@
 //! This folder also reads the images and the registry credentials of that Docker.
 
 mod build_command;
+mod context;
 pub(crate) mod docker;
 pub(crate) mod docker_credentials;
 mod later_builds;
@@ -131,6 +132,7 @@ fn run(
             builder.reuse(step, targets);
             continue;
         }
+        builder.check_context(step)?;
         let started = WallMs(jaco_kit::Clock::new().wall().0);
         for target in &targets {
             notice(globals, &format!("Building {}", target.tag));

@@ -8,6 +8,7 @@ mod destination;
 mod file;
 pub(crate) mod frequent_backups;
 pub(crate) mod guards;
+pub(crate) mod host_copies;
 pub(crate) mod local_backups;
 pub(crate) mod overrides;
 pub(crate) mod prompt;

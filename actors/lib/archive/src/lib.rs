@@ -5,11 +5,13 @@
 #![forbid(unsafe_code)]
 
 mod chunks;
+mod copies;
 mod pack;
 mod survey;
 mod walk;
 
 pub use chunks::{chunk_id, chunks};
+pub use copies::unwanted_copies;
 pub use pack::{TOP, pack};
 pub use survey::{Survey, survey};
 pub use walk::Excludes;

@@ -1,5 +1,6 @@
-//! Lists the files of a project path in a fixed order, without the excluded ones.
+//! Lists the files of a project path in a fixed order, without the excluded ones and JACO's copies.
 
+use crate::copies::is_unwanted_copy;
 use glob::{MatchOptions, Pattern};
 use std::fs::{self, Metadata};
 use std::io;
@@ -21,18 +22,56 @@ impl Excludes {
         patterns.into_iter().map(parse).collect::<io::Result<_>>().map(Excludes)
     }
 
-    /// Returns true if an upload leaves this path of the project out.
+    /// Reads the text of a `.dockerignore`. It skips an invalid line, which Docker reports itself.
+    pub fn of_dockerignore(text: &str) -> Excludes {
+        let mut patterns = Vec::new();
+        let lines = text.trim_start_matches('\u{feff}').lines();
+        for line in lines.filter(|line| !line.starts_with('#')).map(str::trim) {
+            let (sign, path) = line.strip_prefix('!').map_or(("", line), |path| ("!", path.trim()));
+            if path.is_empty() {
+                continue;
+            }
+            // Unlike `glob`, Docker negates a class with `^`, and accepts `**` within a name.
+            let pattern = format!("{sign}{}", path.replace("[^", "[!"));
+            let parsed = Excludes::new([pattern.as_str()])
+                .or_else(|_| Excludes::new([pattern.replace("**", "*").as_str()]));
+            patterns.extend(parsed.unwrap_or_default().0);
+        }
+        Excludes(patterns)
+    }
+
+    /// Returns true if the patterns leave this path of the project out.
     pub fn contains(&self, path: &Path) -> bool {
-        let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
-        let last = self.0.iter().rfind(|(pattern, _)| {
-            path.ancestors().any(|ancestor| pattern.matches_path_with(ancestor, options))
-        });
+        let last = self
+            .0
+            .iter()
+            .rfind(|(pattern, _)| path.ancestors().any(|ancestor| is_match(pattern, ancestor)));
         last.is_some_and(|(_, excludes)| *excludes)
     }
 
-    fn has_exceptions(&self) -> bool {
-        self.0.iter().any(|(_, excludes)| !excludes)
+    /// Returns true if a `!` pattern matches `path` itself, and not `other` as well.
+    pub(crate) fn singles_out(&self, path: &Path, other: &Path) -> bool {
+        self.exceptions().any(|pattern| is_match(pattern, path) && !is_match(pattern, other))
     }
+
+    /// Returns true if a `!` pattern can match a path within a directory.
+    pub(crate) fn has_nested_exceptions(&self) -> bool {
+        let mut texts = self.exceptions().map(Pattern::as_str);
+        texts.any(|text| text.contains('/') || text.contains("**"))
+    }
+
+    fn has_exceptions(&self) -> bool {
+        self.exceptions().next().is_some()
+    }
+
+    fn exceptions(&self) -> impl Iterator<Item = &Pattern> {
+        self.0.iter().filter(|(_, excludes)| !excludes).map(|(pattern, _)| pattern)
+    }
+}
+
+fn is_match(pattern: &Pattern, path: &Path) -> bool {
+    let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+    pattern.matches_path_with(path, options)
 }
 
 /// A file, directory or symbolic link.
@@ -79,6 +118,9 @@ impl Walk {
     pub(crate) fn advance(&mut self) -> io::Result<Vec<Entry>> {
         while let Some(entry) = self.stack.pop() {
             let is_top = entry.name.iter().count() == 1;
+            if !is_top && is_unwanted_copy(&entry.source, &entry.in_project, &self.excludes) {
+                continue;
+            }
             let is_excluded = !is_top && self.excludes.contains(&entry.in_project);
             let found = &entry.found;
             self.held_back.retain(|parent| entry.name.starts_with(&parent.name));

@@ -3,7 +3,7 @@
 use super::apply::{finish, print_warning};
 use super::plan;
 use crate::connect::client::Client;
-use crate::output::{guards, list, notice, show, work};
+use crate::output::{guards, host_copies, list, notice, show, work};
 use crate::wait::progress::{notify_stopped, parse_timeout};
 use crate::wait::upgrades;
 use crate::{Format, Globals, Outcome, project};
@@ -101,6 +101,9 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
             globals,
             &format!("The replaced data stays for seven days; to return to it: {undo}"),
         );
+    }
+    if verb.restore_data {
+        host_copies::announce(globals, client, name);
     }
     outcome
 }

@@ -2,7 +2,7 @@
 
 use super::Choice;
 use crate::connect::client::Client;
-use crate::output::notice;
+use crate::output::{host_copies, notice};
 use crate::verbs::data::at::At;
 use crate::verbs::data::volume::failures::for_each;
 use crate::verbs::data::volume::group::{Group, Subject};
@@ -67,11 +67,18 @@ pub(super) fn run(
     }
     // All start before any is awaited, because the services of one group may need another.
     let started = Vec::from_iter(all.iter().map(|planned| (planned, client.call(planned.call()))));
-    for_each(globals, started, |(planned, operation)| {
+    let outcome = for_each(globals, started, |(planned, operation)| {
         let RestorePlanView { group, node, .. } = &planned.plan;
         let result = format!("Restored {group} on {node} from {}", restored_data(&planned.plan));
         planned.switch(flags, &volumes, limit).watch(globals, client, operation?, &result)
-    })
+    });
+    if let Some(planned) = all.first()
+        && !flags.detach
+        && !flags.overwrite
+    {
+        host_copies::announce(globals, client, &planned.deployment);
+    }
+    outcome
 }
 
 /// Fails unless each group can be restored. It skips those that lack the backup with a given id,
