@@ -56,6 +56,11 @@ pub(crate) fn start(
         let images = background.clone();
         async move { images.remove_unused().await }
     }));
+    let background = images.clone();
+    task::spawn_local(task::restarting(Branch::Node, "built-images", move || {
+        let images = background.clone();
+        async move { images.keep_builds().await }
+    }));
     let volumes = Volumes::new(cluster.clone(), store.clone(), engine, &config.data_dir);
     cluster.channels.volumes.send_replace(Some(volumes.clone()));
     let background = volumes.clone();

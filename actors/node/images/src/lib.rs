@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod builds;
 mod calls;
 mod choice;
 mod comparisons;

@@ -77,7 +77,7 @@ impl Images {
         policy::peers(&self.state(), self.cluster.me().as_ref())
     }
 
-    /// Removes the images that came from other nodes, and that no kept revision uses.
+    /// Removes the loaded images and the tags of builds that no kept revision uses.
     pub async fn prune_engine(&self) -> Result<(), Fault> {
         // Before a member has caught up, its state may lack revisions.
         if self.cluster.me().is_none() {

@@ -91,7 +91,7 @@ pub fn decide(
     if let Some(way) = &way_back {
         data::list_undo_changes(facts, command, restored, &mut findings)?;
         add_undo(requester, facts, way, command)?;
-        undo::check_images(facts, current, restored, &mut findings)?;
+        undo::check_images(facts, current, restored, way, &mut findings)?;
         undo::ask(request, state, current, restored, way, &mut findings)?;
     } else {
         command.restore_data =

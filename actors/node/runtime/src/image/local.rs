@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// The repository of images that came from another node, each tagged with the digest of its pin. An
 /// archive does not keep a registry's digest, and Docker's two image stores give one image
-/// different ids.
+/// different ids. Builds that a revision uses have such a tag too.
 const CACHE: &str = "jaco-cache";
 /// The longest wait for a load. The engine answers only after it has read the whole archive.
 const LOAD_TIMEOUT: Duration = Duration::from_hours(6);
@@ -152,6 +152,30 @@ impl Engine {
         Ok(engine_image(&image))
     }
 
+    /// Tags an image, if the engine has it, so that a prune without `--all` spares it.
+    /// [`Engine::prune_loaded`] removes the tag.
+    ///
+    /// An image that has a name is tagged only with `even_if_named`, and never if it was loaded: that
+    /// one outranks the cluster's image of its name because it lacks the time of a tag.
+    pub async fn keep_build(&self, id: &str, even_if_named: bool) -> Result<(), PullFault> {
+        let image = match self.inspect_image(id).await {
+            Ok(image) => image,
+            Err(error) if is_not_found(&error) => return Ok(()),
+            Err(error) => return Err(pull_fault(&error)),
+        };
+        let tag = cache_tag(id);
+        let own_name = format!("{CACHE}:{tag}");
+        if tags_of(&image).any(|name| name == own_name) {
+            return Ok(());
+        }
+        let is_named = tags_of(&image).next().is_some();
+        let is_loaded = engine_image(&image).tagged_at.is_none();
+        if is_named && (is_loaded || !even_if_named) {
+            return Ok(());
+        }
+        self.tag(id, CACHE, &tag).await
+    }
+
     /// An empty `tag` is `latest`.
     async fn tag(&self, image: &str, repository: &str, tag: &str) -> Result<(), PullFault> {
         let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
@@ -159,7 +183,8 @@ impl Engine {
         tagged.map_err(|error| pull_fault(&error))
     }
 
-    /// Removes the images that came from other nodes, except those with a needed digest.
+    /// Removes the tags of loaded images and of builds, except those with a needed digest. An image
+    /// goes with its last name.
     pub async fn prune_loaded(&self, is_needed: impl Fn(&str) -> bool) {
         for name in self.names_in(CACHE).await {
             if name
@@ -186,9 +211,7 @@ impl Engine {
             Err(error) if is_not_found(&error) => return Ok(()),
             Err(error) => return Err(pull_fault(&error)),
         };
-        // The containerd store also lists names with a digest as tags.
-        let mut tags = image["RepoTags"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        if tags.any(|tag| !tag.contains('@') && jaco_model::name::repository(tag) != CACHE) {
+        if tags_of(&image).any(|tag| jaco_model::name::repository(tag) != CACHE) {
             return Ok(());
         }
         let removed =
@@ -208,6 +231,12 @@ impl Engine {
             .flatten()
             .collect()
     }
+}
+
+fn tags_of(image: &Value) -> impl Iterator<Item = &str> {
+    let names = image["RepoTags"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    // The containerd store also lists names with a digest as tags.
+    names.filter(|name| !name.contains('@'))
 }
 
 fn engine_image(image: &Value) -> EngineImage {

@@ -3,7 +3,7 @@
 use super::fault::pull_fault;
 use super::local::ArchiveReader;
 use super::login::with_logins;
-use super::resolve::not_pullable;
+use super::resolve::{lost_build, not_pullable};
 use crate::engine::Engine;
 use bollard::errors::Error as ClientError;
 use bollard::models::CreateImageInfo;
@@ -272,6 +272,9 @@ impl Pull {
 
     async fn download(&self, logins: &[Login]) -> Outcome {
         let WantedImage { pin, platform, .. } = &self.image;
+        if pin.local {
+            return Err(lost_build(&pin.reference));
+        }
         if !self.has_registry() {
             return Err(not_pullable(&pin.reference));
         }

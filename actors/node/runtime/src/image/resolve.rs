@@ -241,6 +241,17 @@ pub(super) fn not_pullable(reference: &str) -> PullFault {
     )
 }
 
+/// A revision pins the id, so no other image of that name can stand in.
+pub(super) fn lost_build(reference: &str) -> PullFault {
+    PullFault::new(
+        PullReason::NotFound,
+        format!(
+            "the cluster lacks this image, a build of {reference} that is in no registry; deploy \
+             its source again with `jaco apply --build`"
+        ),
+    )
+}
+
 /// Returns true if `offered` matches `os/arch[/variant]`. An omitted part matches anything, and a
 /// processor also runs the earlier variants.
 fn matches_platform(offered: &OciPlatform, wanted: &str) -> bool {

@@ -103,3 +103,25 @@ async fn references_are_pinned_and_pulled_by_digest() {
     assert!(stale.warning.unwrap().contains("(network: "));
     harness.lab.down().unwrap();
 }
+
+#[tokio::test]
+async fn a_kept_build_outlasts_a_prune_until_it_is_released() {
+    let harness = Harness::with_engine("runtime-builds", jaco_lab::EngineRelease::Installed).await;
+    let mut ids = Vec::new();
+    for version in ["kept", "kept-later", "unused", "newest"] {
+        harness.host().build_image("app", IMAGE, version, version.as_bytes()).unwrap();
+        ids.push(harness.engine().local_image("app").await.unwrap().unwrap().id);
+        harness.engine().keep_build(ids.last().unwrap(), version == "kept").await.unwrap();
+    }
+    harness.engine().keep_build(&ids[1], false).await.unwrap();
+    harness.host().run_docker(&["image", "prune", "--force"]).unwrap();
+    for (id, stays) in ids.iter().zip([true, true, false, true]) {
+        assert_eq!(harness.engine().local_image(id).await.unwrap().is_some(), stays, "{ids:?}");
+    }
+
+    harness.engine().prune_loaded(|id| id == ids[1]).await;
+    for (id, stays) in ids.iter().zip([false, true, false, true]) {
+        assert_eq!(harness.engine().local_image(id).await.unwrap().is_some(), stays, "{ids:?}");
+    }
+    harness.lab.down().unwrap();
+}

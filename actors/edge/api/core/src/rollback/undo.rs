@@ -11,11 +11,12 @@ use jaco_endpoints::view::{
 };
 use jaco_model::command::Rollback;
 use jaco_model::entity::{PartKind, RevisionRecord};
-use jaco_model::local_backup::Omission;
+use jaco_model::local_backup::{LOCAL_TARGET, Omission};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::undo::UndoChoice;
+use jaco_model::undo::{UndoChoice, UndoSource};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, prose};
 use jaco_state::{ReturningPart, State, WayBack, host_of};
+use std::collections::BTreeSet;
 
 /// Returns the decision for a command whose work is in progress or done. It asks nothing, because it
 /// replaces no further data.
@@ -44,10 +45,12 @@ pub(super) fn repetition(state: &State, asked: &Rollback) -> Option<Decision> {
 }
 
 /// Objects to each image of `restored` that no node has or can pull. The services would stay down.
+/// A build that is gone refuses the command.
 pub(super) fn check_images(
     facts: &Facts,
     current: &RevisionRecord,
     restored: &RevisionRecord,
+    way: &WayBack,
     findings: &mut Findings,
 ) -> Result<(), Undecided> {
     let mut queries = Vec::new();
@@ -63,17 +66,43 @@ pub(super) fn check_images(
     let answers = facts.layouts.get_all(&queries, Need::Layouts)?;
     for (query, answer) in queries.iter().zip(answers) {
         let Err(cause) = answer else { continue };
-        let reference = &query.image.pin.reference;
-        let message = format!("the earlier image of {reference} is not at hand: {}", cause.message);
-        let hint = format!(
-            "make the image available again; `jaco volume restore {}/ --target @local --at ID` \
-             takes only the data back",
-            restored.spec.name
-        );
-        let fault = Fault::new(ErrorCode::ImagePullFailed, message).with_image(reference);
-        findings.objections.push(fault.with("hint", hint));
+        let pin = &query.image.pin;
+        let data_step = data_step(&restored.spec.name, way);
+        let has_source = !pin.local || facts.state.images.contains_key(&pin.digest);
+        // No pull can change this, so a preview is refused too.
+        if !has_source && cause.code == ErrorCode::ImagePullFailed {
+            let reason = "it is in no registry, and no reachable node has it; \
+                          `docker image prune --all` removes such images";
+            let hint = format!(
+                "check out the source of revision {}, and deploy it with `jaco apply --build`; \
+                 after that, {data_step}",
+                way.to
+            );
+            return Err(missing_image(&pin.reference, reason).with("hint", hint).into());
+        }
+        let hint = format!("make the image available again; without the code, {data_step}");
+        findings.objections.push(missing_image(&pin.reference, &cause.message).with("hint", hint));
     }
     Ok(())
+}
+
+fn missing_image(reference: &str, reason: &str) -> Fault {
+    let message = format!("the earlier image of {reference} is not at hand: {reason}");
+    Fault::new(ErrorCode::ImagePullFailed, message).with_image(reference)
+}
+
+/// Words the commands that bring back the data of an undo, and no code.
+fn data_step(name: &DeploymentName, way: &WayBack) -> String {
+    let command = |(_, source): (_, UndoSource)| match source {
+        UndoSource::Backup(id) => {
+            format!("`jaco volume restore {name}/ --target {LOCAL_TARGET} --at {id:.8}`")
+        }
+        UndoSource::Copies(_) => {
+            "`jaco promote` of the retired copies in `jaco volume ls`".to_owned()
+        }
+    };
+    let commands = BTreeSet::from_iter(way.choice().sources.into_iter().map(command));
+    format!("take the data back with {}", prose::list(commands))
 }
 
 /// Asks the question, or checks that the answer was given to the same data.

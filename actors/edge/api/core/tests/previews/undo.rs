@@ -6,9 +6,12 @@ use jaco_endpoints::view::RollbackRequest;
 use jaco_fixtures::data::{backup, report};
 use jaco_model::command::{Command, DataReport};
 use jaco_model::data::ImageLayout;
+use jaco_model::entity::RevisionRecord;
 use jaco_model::local_backup::{LocalBackup, LocalRepository, RepositoryKey};
 use jaco_model::new_code::DeployBackup;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::undo::UndoSource;
+use jaco_model::{ErrorCode, Fault, Revision};
+use std::sync::Arc;
 
 fn services(version: u32) -> String {
     format!("db: {{image: 'store:1', volumes: ['data:/data']}}, web: {{image: 'web:{version}'}}")
@@ -105,6 +108,25 @@ fn an_image_that_is_gone_refuses_it_before_the_question() {
     let asked = RollbackRequest { restore_data: true, ..RollbackRequest::default() };
     let refusal = decide(&deployed(), &asked, &gone).unwrap_err();
     assert!(refusal.message.starts_with("the earlier image of"), "{refusal}");
+}
+
+#[test]
+fn a_build_that_is_gone_refuses_a_preview_too_and_names_the_backup() {
+    let mut world = deployed();
+    let key = (shop(), Revision(1));
+    let mut record = RevisionRecord::clone(world.state.revisions.get(&key).unwrap());
+    record.images.get_mut("web").unwrap().local = true;
+    world.state.revisions.insert(key, Arc::new(record));
+    let gone = Err(Fault::new(ErrorCode::ImagePullFailed, "no node has that image yet"));
+    let asked = RollbackRequest { restore_data: true, ..RollbackRequest::default() };
+    let refusal = decision(&world, &asked, &gone).unwrap_err();
+    assert!(refusal.message.contains("`docker image prune --all`"), "{refusal}");
+
+    let sources = world.state.way_back(&shop(), None).unwrap().choice().sources;
+    let [(_, UndoSource::Backup(id))] = sources.as_slice() else { panic!("{sources:?}") };
+    for words in ["the source of revision 1,".to_owned(), format!("@local --at {id:.8}`")] {
+        assert!(format!("{refusal:?}").contains(&words), "{refusal:?}");
+    }
 }
 
 #[test]
