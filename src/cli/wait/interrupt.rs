@@ -11,10 +11,13 @@ pub(crate) fn or_leave<T>(
     wait: impl Future<Output = Result<T, Failure>>,
     way_on: &str,
 ) -> Result<T, Failure> {
-    client.until_interrupted(wait).unwrap_or_else(|| {
-        eprint_line(way_on);
-        Err(canceled())
-    })
+    client.until_interrupted(wait).unwrap_or_else(|| Err(leave(way_on)))
+}
+
+/// Ends a wait after Ctrl-C. A wait calls it itself if `way_on` depends on its progress.
+pub(super) fn leave(way_on: &str) -> Failure {
+    eprint_line(way_on);
+    canceled()
 }
 
 /// Returns the failure of a command that Ctrl-C has ended.

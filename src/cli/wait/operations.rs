@@ -2,7 +2,8 @@
 
 use crate::connect::client::Client;
 use crate::output::notice;
-use crate::wait::{self, Pace, Waiter};
+use crate::wait::interrupt::leave;
+use crate::wait::{Pace, Waiter};
 use crate::{Format, Globals, Outcome};
 use jaco_endpoints::GetOperation;
 use jaco_endpoints::view::{OperationKind, OperationPhase, OperationView, VolumeBackupView};
@@ -44,14 +45,27 @@ pub(crate) fn watch(globals: &Globals, client: &Client, operation: &mut Operatio
         Ok(())
     };
     show(Observation::Operation(operation))?;
-    let OperationView { kind, group, target, .. } = &*operation;
-    let verb = if *kind == OperationKind::Promotion { "restore" } else { kind.as_str() };
-    let way_on = if *kind == OperationKind::Backup && target == LOCAL_TARGET {
+    let outcome = client.until_interrupted(poll(client, operation, show));
+    outcome.unwrap_or_else(|| Err(leave(&way_on(operation))))
+}
+
+/// Returns the line for an operation that Ctrl-C has left running.
+pub(super) fn way_on(operation: &OperationView) -> String {
+    let OperationView { kind, group, target, .. } = operation;
+    if *kind == OperationKind::Backup && target == LOCAL_TARGET {
         format!("The backup continues; `jaco volume backups {group}` lists it once it is stored")
     } else {
-        format!("The {kind} continues; end it with: jaco volume {verb} {group} --cancel")
-    };
-    wait::or_leave(client, poll(client, operation, show), &way_on)
+        format!("The {kind} continues{}", cancel_clause(operation))
+    }
+}
+
+/// Returns the clause with the command that ends an operation. It is empty after the switch, which is final.
+pub(super) fn cancel_clause(operation: &OperationView) -> String {
+    if operation.phase == OperationPhase::Switched {
+        return String::new();
+    }
+    let verb = if operation.kind == OperationKind::Backup { "backup" } else { "restore" };
+    format!("; end it with: jaco volume {verb} {} --cancel", operation.group)
 }
 
 /// Updates `operation` until it has ended, or until `observe` fails. It outlasts a restart of the
@@ -144,6 +158,21 @@ pub(crate) fn fault(operation: &OperationView) -> Option<Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ctrl_c_offers_no_cancellation_after_the_switch() {
+        let in_phase = |phase| OperationView {
+            group: "shop/db".to_owned(),
+            kind: OperationKind::Promotion,
+            phase,
+            ..OperationView::default()
+        };
+        assert_eq!(
+            way_on(&in_phase(OperationPhase::Stopping)),
+            "The promotion continues; end it with: jaco volume restore shop/db --cancel"
+        );
+        assert_eq!(way_on(&in_phase(OperationPhase::Switched)), "The promotion continues");
+    }
 
     fn failed(code: ErrorCode) -> Fault {
         let error = Some(Fault::new(code, "why").with("hint", "what to do"));

@@ -278,7 +278,13 @@ fn line(service: &ServiceProgress) -> String {
     if service.wanted == 0 && service.doing.is_empty() {
         return format!("  {name} FAILED, {consequence}");
     }
-    format!("  {name} FAILED, {consequence}: {}", counts(service))
+    // The failed version of a job may have run. The rollback skips only the earlier one.
+    let state = if matches!(service.exemption, Some(Exemption::SkippedByRollback)) {
+        with_activities("its earlier version does not run again".to_owned(), service, 1)
+    } else {
+        counts(service)
+    };
+    format!("  {name} FAILED, {consequence}: {state}")
 }
 
 fn counts(service: &ServiceProgress) -> String {
@@ -389,5 +395,7 @@ mod tests {
         };
         assert_eq!(line(&service(2)), "  web FAILED, rolled back: 2/2 running");
         assert_eq!(line(&service(0)), "  web FAILED, rolled back");
+        let job = ServiceProgress { exemption: Some(Exemption::SkippedByRollback), ..service(1) };
+        assert_eq!(line(&job), "  web FAILED, rolled back: its earlier version does not run again");
     }
 }

@@ -1,6 +1,7 @@
 //! The question and the wait of `apply --upgrade-data` and `rollback --restore-data`, whose revision
 //! begins with the switch of an operation.
 
+use super::interrupt::leave;
 use super::moves::display::Display;
 use super::operations;
 use crate::connect::client::Client;
@@ -74,12 +75,14 @@ fn await_undo(
     if let Some(again) = again {
         way_on += &format!("; wait for it with: {again}");
     }
-    way_on += &format!("; end it with: jaco volume restore {} --cancel", first.group);
-    let mut all = Vec::from_iter(std::iter::once(first).chain(others));
-    for operation in &mut all {
-        follow(globals, client, operation, &way_on)?;
+    follow(globals, client, first, |current| {
+        format!("{way_on}{}", operations::cancel_clause(current))
+    })?;
+    // These have switched or failed with the first, so nothing is left to cancel.
+    for operation in &mut *others {
+        follow(globals, client, operation, |_| way_on.clone())?;
     }
-    for operation in all {
+    for operation in std::iter::once(first).chain(others) {
         check_success(operation)?;
     }
     Ok(revision)
@@ -93,11 +96,7 @@ pub(crate) fn await_switch(
     operation: &mut OperationView,
 ) -> Result<u64, Failure> {
     let revision = operation.revision.unwrap_or_default();
-    let way_on = format!(
-        "The {} continues; end it with: jaco volume restore {} --cancel",
-        operation.kind, operation.group
-    );
-    follow(globals, client, operation, &way_on)?;
+    follow(globals, client, operation, operations::way_on)?;
     check_success(operation)?;
     if let Some(undo) = &operation.undo
         && globals.output == Format::Table
@@ -110,20 +109,20 @@ pub(crate) fn await_switch(
     Ok(revision)
 }
 
-/// Shows the progress of an operation until it has ended. Ctrl-C prints `way_on`.
+/// Shows the progress of an operation until it has ended. Ctrl-C prints `way_on` of its last state.
 fn follow(
     globals: &Globals,
     client: &Client,
     operation: &mut OperationView,
-    way_on: &str,
+    way_on: impl FnOnce(&OperationView) -> String,
 ) -> Outcome {
     let display = RefCell::new(Display::new(globals));
     let polling = operations::poll(client, operation, |observation| {
         display.borrow_mut().show(observation);
         Ok(())
     });
-    super::or_leave(client, with_resizes(polling, || display.borrow().redraw()), way_on)?;
-    Ok(())
+    let outcome = client.until_interrupted(with_resizes(polling, || display.borrow().redraw()));
+    outcome.unwrap_or_else(|| Err(leave(&way_on(operation))))
 }
 
 fn check_success(operation: &OperationView) -> Outcome {

@@ -215,7 +215,7 @@ pub struct VolumeBackupView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_ms: Option<u64>,
     pub capture: CaptureMethod,
-    /// The revision of the deployment that was backed up.
+    /// The revision that was backed up, or 0 for a local backup from before a deletion.
     pub revision: u64,
     /// True if it was read back from the target when it was made, and no damage to it is known.
     pub verified: bool,

@@ -10,9 +10,30 @@ pub use fate::Deletion;
 pub use recovery::Recovery;
 
 use jaco_endpoints::view::Warning;
+use jaco_model::access::Rights;
 use jaco_model::entity::{Deployment, RetiredService};
+use jaco_model::local_backup::LOCAL_TARGET;
+use jaco_model::retired_deployment::RetiredDeployment;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level, prose};
 use jaco_state::State;
+
+/// Returns the hint for a repeated deletion of retired data. It names only what the caller may do.
+pub fn retired_hint(state: &State, name: &DeploymentName, rights: &Rights) -> Option<String> {
+    if !rights.deploys_all() || !state.retired_deployments_of(name).any(RetiredDeployment::is_kept)
+    {
+        return None;
+    }
+    let restore = restore_command(name);
+    let mut hint = format!("its data is retired already; `{restore}` brings it back");
+    if rights.is_admin() {
+        hint += &format!(", and `jaco delete {name} --purge` erases it for good");
+    }
+    Some(hint)
+}
+
+fn restore_command(name: &DeploymentName) -> String {
+    format!("jaco apply --name {name} --restore-from {LOCAL_TARGET}")
+}
 
 /// `state` is the one in which the deletion has just begun.
 pub fn kept_notices(state: &State, name: &DeploymentName) -> Vec<Warning> {

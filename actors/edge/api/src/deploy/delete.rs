@@ -6,7 +6,7 @@ use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use crate::server::target::find_deployment;
-use jaco_api_core::deletion::{Deletion, kept_notices};
+use jaco_api_core::deletion::{Deletion, kept_notices, retired_hint};
 use jaco_api_core::standbys::{deletion_warnings, diverged_warnings};
 use jaco_endpoints::view::{DeletedView, DirectoryView};
 use jaco_endpoints::{DeleteDeployment, DeleteQuery, PlanDelete};
@@ -15,7 +15,6 @@ use jaco_model::command::Command;
 use jaco_model::data::declared_parts;
 use jaco_model::entity::{PartKind, Role};
 use jaco_model::name::is_deployment_name;
-use jaco_model::retired_deployment::RetiredDeployment;
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_queries::closed_routes;
 use jaco_reports::nodes_to_clear;
@@ -114,9 +113,7 @@ async fn prepare_erasure(
     let message = format!("there is no deployment named \"{name}\"");
     let mut fault = Fault::new(ErrorCode::DeploymentNotFound, message).with_deployment(name);
     let deployment = DeploymentName::new(name);
-    let is_retired = state.retired_deployments_of(&deployment).any(RetiredDeployment::is_kept);
-    if is_retired && request.caller.rights.deploys_all() {
-        let hint = format!("its data is retired already; `jaco delete {name} --purge` erases it");
+    if let Some(hint) = retired_hint(state, &deployment, &request.caller.rights) {
         fault = fault.with("hint", hint);
     }
     let erases = is_deployment_name(name)
@@ -128,7 +125,8 @@ async fn prepare_erasure(
     fault
         .message
         .push_str("; any kept logs of it were removed, or will be when their node returns");
-    if state.volumes.values().any(|volume| volume.deployment == deployment) {
+    let has_volumes = state.volumes.values().any(|volume| volume.deployment == deployment);
+    if has_volumes && fault.detail("hint").is_none() {
         fault = fault.with("hint", "its volumes stay; `jaco volume rm` removes them");
     }
     let view = DeletedView { warnings: vec![fault], ..DeletedView::default() };

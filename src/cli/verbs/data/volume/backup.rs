@@ -215,7 +215,7 @@ fn table(globals: &Globals, view: &VolumeBackupsView, is_one_of_several: bool) -
         .column("SIZE", |backup| size(backup.size))
         .column("ADDED", |backup| size(backup.added))
         .column("CAPTURE", |backup| &backup.capture)
-        .column("REVISION", |backup| backup.revision)
+        .optional("REVISION", |backup| (backup.revision > 0).then_some(backup.revision))
         .column("VERIFIED", |backup| if backup.verified { "yes" } else { "no" });
     let has_other_source = backups.iter().any(|backup| backup.from.is_some());
     // A backup of the project is in the list of each former member.

@@ -1,5 +1,6 @@
 //! Tests of the rollback of code and data, with two groups on two nodes.
 
+mod discarded;
 mod interruptions;
 mod kinds_of_data;
 
@@ -49,7 +50,8 @@ fn deploy_spec(world: &mut World, spec: DeploymentSpec, of_images: &[Part]) {
         let mut groups = before.groups_of(&shop());
         groups.retain(|group| group.node.as_ref() == Some(node));
         let parts = groups.into_iter().flat_map(|group| group.parts).map(|(part, _)| part);
-        let backup = backup(time, parts.chain(of_images.iter().cloned()).collect());
+        let mut backup = backup(time, parts.chain(of_images.iter().cloned()).collect());
+        backup.contents.revision = code.previous.0;
         let outcome = DeployBackup::Stored { id: backup.id.clone(), time, omissions: Vec::new() };
         store(world, node, LocalBackup { backup, request: Some(code.request) });
         let stored =

@@ -9,8 +9,11 @@ use jaco_model::entity::{Backup, GroupKey, Slot};
 use jaco_model::local_backup::{
     LOCAL_TARGET, LocalBackup, LocalBackupRequest, LocalRepository, Omission,
 };
-use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
 use jaco_state::{DataGroup, State, host_of};
+
+/// The time after a request in which the next backup counts as its answer.
+const ANSWER_WITHIN: Millis = Millis::secs(3_600);
 
 /// Returns the local backups that have data of a group or subgroup, each with only that data.
 pub fn catalog_of_group(state: &State, group: &DataGroup) -> Catalog {
@@ -112,8 +115,8 @@ impl Listing {
     }
 }
 
-/// Names the occasion of a backup in a repository.
-pub fn cause(state: &State, repository: &LocalRepository, backup: &Backup) -> String {
+/// Names the occasion of a backup in a repository, if the state still tells it.
+pub fn cause(state: &State, repository: &LocalRepository, backup: &Backup) -> Option<String> {
     let name = &repository.key.deployment;
     let times = || repository.backups.iter().map(|local| local.backup.time);
     let own = repository.backups.iter().rfind(|local| local.backup.time == backup.time);
@@ -122,17 +125,25 @@ pub fn cause(state: &State, repository: &LocalRepository, backup: &Backup) -> St
             record.spec.name == *name
                 && record.new_code.as_ref().is_some_and(|code| code.request == request)
         });
-        return match found {
+        return Some(match found {
             Some(record) => format!("before revision {}", record.number),
             None => "before a deploy".to_owned(),
-        };
+        });
     }
-    let mut requests = state.deployments.get(name).into_iter().flat_map(|own| &own.backup_requests);
-    let is_requested = requests.any(|request| {
-        request.node == repository.key.node
-            && times().find(|time| *time >= request.at) == Some(backup.time)
+    // A deletion has dropped the requests for earlier backups.
+    state.revision_of_local_backup(name, backup)?;
+    let requests = &state.deployments.get(name)?.backup_requests;
+    let first_since = |at: WallMs| times().find(|time| *time >= at);
+    let answered = requests.iter().rfind(|request| {
+        request.node == repository.key.node && first_since(request.at) == Some(backup.time)
     });
-    String::from(if is_requested { "requested" } else { "scheduled" })
+    if let Some(request) = answered {
+        // A much later one may only follow an answer that has failed or expired.
+        return (backup.time <= request.at.after(ANSWER_WITHIN)).then(|| "requested".to_owned());
+    }
+    let may_answer_dropped_request = requests.len() >= State::LOCAL_REQUESTS_KEPT
+        && first_since(requests[0].at).is_none_or(|first| backup.time <= first);
+    (!may_answer_dropped_request).then(|| "scheduled".to_owned())
 }
 
 /// The end of a request for a local backup.

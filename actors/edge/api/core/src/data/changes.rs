@@ -29,6 +29,8 @@ pub(super) struct NextRevision<'a> {
     project: &'a ProjectFiles,
     /// The user has asked for a start on other data.
     is_start_meant: bool,
+    /// Its data returns with it.
+    is_undo: bool,
     command: Command,
 }
 
@@ -45,6 +47,7 @@ impl<'a> NextRevision<'a> {
             pull,
             project,
             is_start_meant: false,
+            is_undo: false,
             command: Command::Rollback(rollback.clone()),
         }
     }
@@ -68,6 +71,7 @@ pub(crate) fn list_changes(
         project: &request.project,
         // In an approval, the flags answer only the refusal that was shown.
         is_start_meant: has_flag && !is_unattended,
+        is_undo: false,
         command: settled(apply),
     };
     let found = major_versions::compare(facts, &next)?;
@@ -104,7 +108,8 @@ pub(crate) fn list_undo_changes(
     findings: &mut Findings,
 ) -> Result<(), Undecided> {
     let project = ProjectFiles::default();
-    let next = NextRevision::of_rollback(rollback, restored, &project, Pull::Never);
+    let plain = NextRevision::of_rollback(rollback, restored, &project, Pull::Never);
+    let next = NextRevision { is_undo: true, ..plain };
     let found = major_versions::compare(facts, &next)?;
     let mut handled = Vec::new();
     for finding in &found {
@@ -173,7 +178,7 @@ fn compare_revisions(
         if settled_mounts.contains(&(&change.service, &change.path)) {
             continue;
         }
-        let (kind, warning) = lost_paths::describe(state, &spec.name, &change);
+        let (kind, warning) = lost_paths::describe(state, &spec.name, &change, next.is_undo);
         if !next.is_start_meant || kind == WarningKind::DeletedData {
             findings.warn(kind, [warning]);
         }
@@ -188,6 +193,10 @@ fn compare_revisions(
     findings.warn(WarningKind::EmptyStart, emptied);
     findings.warn(WarningKind::EmptyStart, append_only::warnings(state, spec));
     findings.warn(WarningKind::LessProtection, protection::warnings(current, spec, facts.now));
-    findings.warn(WarningKind::RolledBackImage, images::rolled_back(state, current, next.images));
+    // An undo gives an image the data that it has had. The undo of an undo rolls good images back too.
+    if !next.is_undo {
+        let rolled_back = images::rolled_back(state, current, next.images);
+        findings.warn(WarningKind::RolledBackImage, rolled_back);
+    }
     Ok(())
 }

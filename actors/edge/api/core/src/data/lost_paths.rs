@@ -8,19 +8,29 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, prose};
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
 
+/// In an undo, a path that stays in use has what it had before, and so does not start empty.
 pub(super) fn describe(
     state: &State,
     deployment: &DeploymentName,
     change: &PathChange,
+    is_undo: bool,
 ) -> (WarningKind, Warning) {
     let expires =
         change.place.is_anonymous() && !state.has_anonymous_database(deployment, &change.service);
     let kind = match change.cause {
         PathCause::Removal if expires => WarningKind::DeletedData,
         PathCause::Removal => WarningKind::UnusedData,
+        PathCause::Mounts(_) | PathCause::Pgdata(_) if is_undo => WarningKind::UnusedData,
         PathCause::Mounts(_) | PathCause::Pgdata(_) => WarningKind::EmptyStart,
     };
-    let mut message = change.to_string();
+    let mut message = match &change.cause {
+        PathCause::Mounts(service) | PathCause::Pgdata(service) if is_undo => format!(
+            "{service} returns to its earlier {}, and the later data of that path stays in {}",
+            change.path.display(),
+            change.place
+        ),
+        PathCause::Mounts(_) | PathCause::Pgdata(_) | PathCause::Removal => change.to_string(),
+    };
     let hosts = hosts_of(state, deployment, change);
     if !hosts.is_empty() {
         message += &format!(" on {}", prose::list(hosts));

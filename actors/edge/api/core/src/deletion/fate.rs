@@ -2,10 +2,10 @@
 //!
 //! Tested by `tests/previews/retired_deployments.rs`.
 
+use super::restore_command;
 use jaco_endpoints::view::DeletedView;
 use jaco_model::access::Rights;
 use jaco_model::entity::{Node, Role, VolumeCopy};
-use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::retired_deployment::RetiredDeployment;
 use jaco_model::{DeploymentName, level, prose};
 use jaco_queries::repositories_of;
@@ -30,8 +30,7 @@ impl<'a> Deletion<'a> {
         }
         if let Some(retired) = self.record() {
             view.retired_until = Some(retired.expires_at.to_string());
-            view.restore_command =
-                Some(format!("jaco apply --name {name} --restore-from {LOCAL_TARGET}"));
+            view.restore_command = Some(restore_command(name));
             if !rights.deploys_all() {
                 view.notes.push("Only a token with the scope deploy or admin can do that.".into());
             }
@@ -112,7 +111,8 @@ impl<'a> Deletion<'a> {
         }
     }
 
-    /// Completes the view of a purge, with the nodes that erase and the backups that remain.
+    /// Completes the view of a purge, with the nodes that erase, the earlier deletions that go and the
+    /// backups that remain.
     pub fn describe_purge(self, view: &mut DeletedView) {
         let Deletion { name, before, after } = self;
         let mut hosts = BTreeSet::from_iter(std::mem::take(&mut view.pending_hosts));
@@ -125,6 +125,11 @@ impl<'a> Deletion<'a> {
             hosts.insert(host_of(after, &key.node));
         }
         view.pending_hosts = hosts.into_iter().collect();
+        let n_earlier = before.retired_deployments_of(name).filter(|own| own.is_kept()).count();
+        if n_earlier > 0 {
+            let noun = if n_earlier == 1 { "deletion" } else { "deletions" };
+            view.notes.push(format!("The data of {n_earlier} earlier {noun} is erased for good."));
+        }
         for target in before.backup_targets.keys() {
             if !repositories_of(before, target, name).is_empty() {
                 view.notes.push(format!("Its backups in the target {target} stay."));

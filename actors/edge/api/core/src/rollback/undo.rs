@@ -29,7 +29,8 @@ pub(super) fn repetition(state: &State, asked: &Rollback) -> Option<Decision> {
         let command = pending.clone();
         return is_same.then_some(Decision { command, warnings: Vec::new(), objections });
     }
-    let to = asked.to.filter(|to| state.has_returned_to(name, *to))?;
+    let to = asked.to.or_else(|| target_of_switched_undo(state, name));
+    let to = to.filter(|to| state.has_returned_to(name, *to))?;
     let current = state.current(name)?.number;
     let message = format!(
         "revision {current} has taken code and data back to revision {to} already, so nothing changes"
@@ -38,10 +39,19 @@ pub(super) fn repetition(state: &State, asked: &Rollback) -> Option<Decision> {
     // Should this state be outdated, the state machine finds that no data matches an empty choice.
     let undo = Some(Box::new(UndoChoice { newest_change: current, sources: Vec::new() }));
     Some(Decision {
-        command: Rollback { undo, ..asked.clone() },
+        command: Rollback { to: Some(to), undo, ..asked.clone() },
         warnings: vec![notice],
         objections,
     })
+}
+
+/// Returns the target of the undo that has made the current revision, until its operations have ended.
+/// A command without `--to` repeats that undo for so long, and does not reverse it.
+fn target_of_switched_undo(state: &State, name: &DeploymentName) -> Option<Revision> {
+    if !state.open_operations().any(|open| open.group.deployment == *name && open.is_undo()) {
+        return None;
+    }
+    state.current(name)?.restored_from
 }
 
 /// Objects to each image of `restored` that no node has or can pull. The services would stay down.
@@ -95,7 +105,9 @@ fn missing_image(reference: &str, reason: &str) -> Fault {
 fn data_step(name: &DeploymentName, way: &WayBack) -> String {
     let command = |(_, source): (_, UndoSource)| match source {
         UndoSource::Backup(id) => {
-            format!("`jaco volume restore {name}/ --target {LOCAL_TARGET} --at {id:.8}`")
+            format!(
+                "`jaco volume restore {name}/ --skip-jobs --target {LOCAL_TARGET} --at {id:.8}`"
+            )
         }
         UndoSource::Copies(_) => {
             "`jaco promote` of the retired copies in `jaco volume ls`".to_owned()

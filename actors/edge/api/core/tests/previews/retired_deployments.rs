@@ -2,7 +2,7 @@
 
 use crate::deletions::{create_secret, secrets};
 use crate::world::{World, shop};
-use jaco_api_core::deletion::{Deletion, Recovery};
+use jaco_api_core::deletion::{Deletion, Recovery, retired_hint};
 use jaco_api_core::{Options, Requester};
 use jaco_endpoints::view::DeletedView;
 use jaco_model::access::{Rights, TokenScope};
@@ -279,4 +279,32 @@ fn the_deletion_names_a_node_that_is_short_of_space() {
         view.notes,
         ["a is short of space now, so it may erase its part of the data at once."]
     );
+}
+
+#[test]
+fn a_repeated_deletion_offers_the_way_back_first_and_only_what_the_caller_may_do() {
+    let mut world = month_old();
+    retire(&mut world);
+    let hint = |scope: TokenScope| {
+        retired_hint(&world.state, &shop(), &Rights { scopes: [scope].into(), privileged: false })
+    };
+    let way_back = "its data is retired already; `jaco apply --name shop --restore-from @local` \
+                    brings it back";
+    assert_eq!(hint(TokenScope::DeployOne(shop())), None);
+    assert_eq!(hint(TokenScope::Deploy).unwrap(), way_back);
+    assert_eq!(
+        hint(TokenScope::Admin).unwrap(),
+        format!("{way_back}, and `jaco delete shop --purge` erases it for good")
+    );
+}
+
+#[test]
+fn a_purge_counts_the_earlier_deletions() {
+    let mut world = month_old();
+    retire(&mut world);
+    let before = world.state.clone();
+    world.send(Command::Delete { deployment: shop(), volumes: true, purge: true }).unwrap();
+    let mut view = DeletedView::default();
+    Deletion { name: &shop(), before: &before, after: &world.state }.describe_purge(&mut view);
+    assert_eq!(view.notes, ["The data of 1 earlier deletion is erased for good."]);
 }

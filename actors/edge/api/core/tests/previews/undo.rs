@@ -4,7 +4,7 @@ use crate::world::{World, answer, shop};
 use jaco_api_core::{Need, Options, Requester, Undecided, rollback};
 use jaco_endpoints::view::RollbackRequest;
 use jaco_fixtures::data::{backup, report};
-use jaco_model::command::{Command, DataReport};
+use jaco_model::command::{Command, DataReport, Reply};
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::RevisionRecord;
 use jaco_model::local_backup::{LocalBackup, LocalRepository, RepositoryKey};
@@ -19,8 +19,13 @@ fn services(version: u32) -> String {
 
 /// Returns a cluster in which revision 2 has run after its backup.
 fn deployed() -> World {
-    let mut world = World::running(&services(1));
-    let apply = world.decide(&world.compile(&services(2)), Options::default()).command;
+    deployed_after(&services(1), &services(2))
+}
+
+/// Like [`deployed`], with these services. The backup has the data of `db`.
+fn deployed_after(first: &str, second: &str) -> World {
+    let mut world = World::running(first);
+    let apply = world.decide(&world.compile(second), Options::default()).command;
     let index = world.state.applied_index + 1;
     let time = world.facts().now;
     // `World::send` would skip the backup.
@@ -29,7 +34,8 @@ fn deployed() -> World {
     jaco_state::apply(&mut world.state, index, &envelope).result.unwrap();
 
     let request = world.state.pending_code(&shop()).unwrap().request;
-    let group = world.state.groups_of(&shop()).remove(0);
+    let mut groups = world.state.groups_of(&shop()).into_iter();
+    let group = groups.find(|group| group.key.service.as_str() == "db").unwrap();
     let node = group.node.unwrap();
     let backup = backup(time, group.parts.into_iter().map(|(part, _)| part).collect());
     let outcome = DeployBackup::Stored { id: backup.id.clone(), time, omissions: Vec::new() };
@@ -142,4 +148,48 @@ fn a_plan_has_the_data_and_the_stopped_services_also_without_the_question() {
         assert_eq!(undo.stopped, ["db", "web"]);
         assert_eq!(preview.objections.len(), usize::from(!accept_switch));
     }
+}
+
+fn accepted() -> RollbackRequest {
+    RollbackRequest { restore_data: true, accept_switch: true, ..RollbackRequest::default() }
+}
+
+fn warnings(world: &World) -> Vec<String> {
+    let decision = decision(world, &accepted(), &Ok(ImageLayout::default())).unwrap();
+    decision.warnings.into_iter().map(|warning| warning.message).collect()
+}
+
+#[test]
+fn a_repetition_after_the_switch_does_not_reverse_the_undo() {
+    let mut world = deployed();
+    let image = Ok(ImageLayout::default());
+    world.send(decide(&world, &accepted(), &image).unwrap()).unwrap();
+    let open = world.state.open_operations().next().unwrap().clone();
+    let filled = DataReport::Filled { operation: open.id, anonymous: Vec::new() };
+    world.send(report(&open.node, filled)).unwrap();
+    world.settle();
+    assert!(world.state.current(&shop()).unwrap().is_undo());
+
+    let reply = world.send(decide(&world, &accepted(), &image).unwrap()).unwrap();
+    assert!(matches!(reply, Reply::Revised { changed: false, .. }), "{reply:?}");
+}
+
+#[test]
+fn an_image_that_returns_with_its_data_gets_no_warning() {
+    let mut world = deployed_after(&services(3), &services(2));
+    let digest = world.state.revision(&shop(), Revision(1)).unwrap().images["web"].digest.clone();
+    // The undo of an undo leaves this.
+    Arc::make_mut(world.state.deployments.get_mut("shop").unwrap()).rolled_back_images.push(digest);
+    assert_eq!(world.state.undone_digests(&shop()).len(), 1);
+    let warnings = warnings(&world);
+    assert!(!warnings.iter().any(|warning| warning.contains("rolled back")), "{warnings:?}");
+}
+
+#[test]
+fn a_path_that_returns_to_an_earlier_mount_does_not_start_without_data() {
+    let second = services(2).replace("'web:2'", "'web:2', volumes: ['other:/up']");
+    let warnings = warnings(&deployed_after(&services(1), &second));
+    let expected = "web returns to its earlier /up, and the later data of that path stays in the \
+                    volume jaco_shop_other";
+    assert!(warnings.iter().any(|warning| warning.starts_with(expected)), "{warnings:?}");
 }

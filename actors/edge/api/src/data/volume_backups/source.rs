@@ -299,10 +299,14 @@ fn with_target_hint(fault: Fault) -> Fault {
 
 /// Like [`backup_view`], with the host and the cause of a local backup.
 pub(super) fn listed_view(state: &State, listing: &Listing, backup: &Backup) -> VolumeBackupView {
-    let repository = listing.local_repository(state, backup);
+    let Some(repository) = listing.local_repository(state, backup) else {
+        return backup_view(backup);
+    };
+    let revision = state.revision_of_local_backup(&repository.key.deployment, backup);
     VolumeBackupView {
-        host: repository.map(|repository| host_of(state, &repository.key.node)),
-        cause: repository.map(|repository| local::cause(state, repository, backup)),
+        host: Some(host_of(state, &repository.key.node)),
+        cause: local::cause(state, repository, backup),
+        revision: revision.map_or(0, |number| number.0),
         ..backup_view(backup)
     }
 }

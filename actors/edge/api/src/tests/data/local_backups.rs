@@ -144,3 +144,17 @@ async fn the_history_says_why_new_code_has_no_backup() {
     let reason = history[0].backup.as_ref().unwrap().reason.as_deref();
     assert_eq!((reason, &history[1].backup), (Some("its host had no data yet"), &None));
 }
+
+#[actix_web::test]
+async fn a_list_has_no_cause_that_the_state_cannot_tell() {
+    let server = shop().await;
+    server.call(BackUpVolumes { name: "shop".into(), body: group("db") }).await.unwrap();
+    let at = server.daemon.state().deployments["shop"].backup_requests[0].at.0;
+    // The first is from before this history, and the request's own backup is gone.
+    let backups = [("aa", 0), ("bb", at + 24 * HOUR), ("cc", at + 48 * HOUR)];
+    stock(&server, "a", present(&server), &backups);
+    let listed = list(&server, None).await.backups;
+    let causes = Vec::from_iter(listed.iter().map(|backup| backup.cause.as_deref()));
+    assert_eq!(causes, [None, None, Some("scheduled")]);
+    assert_eq!(listed[0].revision, 0);
+}

@@ -14,9 +14,6 @@ use jaco_model::entity::{
 use jaco_model::local_backup::LocalBackupRequest;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
 
-/// The number of requests for a local backup that a deployment keeps for the clients that follow them.
-const LOCAL_REQUESTS_KEPT: usize = 16;
-
 pub(in crate::apply) fn start_now(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
     let group = find(tx, key)?;
     if !tx.rights().privileged {
@@ -47,7 +44,7 @@ pub(super) fn request_local(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Faul
     let mut deployment = Deployment::clone(deployment);
     let id = tx.unique_number();
     let requests = &mut deployment.backup_requests;
-    if requests.len() >= LOCAL_REQUESTS_KEPT {
+    if requests.len() >= State::LOCAL_REQUESTS_KEPT {
         requests.remove(0);
     }
     requests.push(LocalBackupRequest { id, group: key.clone(), node, at: tx.now });

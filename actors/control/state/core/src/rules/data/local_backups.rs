@@ -14,6 +14,9 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, WallMs};
 use std::path::Path;
 
 impl State {
+    /// The number of requests for local backups that a deployment keeps for the clients that follow them.
+    pub const LOCAL_REQUESTS_KEPT: usize = 16;
+
     /// Returns that of a deployment, also if it was deleted without its data.
     pub fn incarnation_of(&self, name: &DeploymentName) -> Option<Incarnation> {
         match self.deployments.get(name) {
@@ -50,6 +53,16 @@ impl State {
     ) -> Option<WallMs> {
         let requests = &self.deployments.get(name)?.backup_requests;
         requests.iter().rfind(|request| request.node == *node).map(|request| request.at)
+    }
+
+    /// Returns the revision that a local backup has the data of. Returns `None` for a backup from before
+    /// a deletion, after which the numbers begin again.
+    pub fn revision_of_local_backup(
+        &self,
+        name: &DeploymentName,
+        backup: &Backup,
+    ) -> Option<Revision> {
+        (self.first_applied_at(name)? <= backup.time).then_some(Revision(backup.contents.revision))
     }
 
     /// Fails while the node of a repository is down.

@@ -87,21 +87,55 @@ impl State {
         self.deploys(name).into_iter().find(has_brought).filter(|(_, code)| !code.has_run)
     }
 
-    /// Returns the revisions whose backups must stay, newest first: one that has yet to run, the last
-    /// three that have run, and the first of a series of failures. Only that one has a backup from before
-    /// a migration that has failed halfway, so its retries must not displace it.
+    /// Returns the deploys that must stay with their backups, newest first:
+    ///
+    /// - one that has yet to run;
+    /// - the last three that have run, and the last three of those that had a backup;
+    /// - the first of a series of failures. Only that one has a backup from before a migration that has
+    ///   failed halfway, so its retries must not displace it;
+    /// - those from whose backups a recent undo has restored.
     pub fn kept_deploys(&self, name: &DeploymentName) -> Vec<(&RevisionRecord, &NewCode)> {
         let current = self.deployments.get(name).map(|deployment| deployment.revision);
         let (have_run, mut kept): (Vec<_>, Vec<_>) =
             self.deploys(name).into_iter().partition(|(_, code)| code.has_run);
         kept.retain(|(record, _)| Some(record.number) == current);
-        kept.extend(have_run.iter().take(DEPLOYS_KEPT).copied());
+
+        let mut numbers = self.deploys_restored_by_undos(name);
+        numbers.extend(have_run.iter().take(DEPLOYS_KEPT).map(|(record, _)| record.number));
+        let with_backup = have_run.iter().filter(|(_, code)| has_run_after_backup(code));
+        numbers.extend(with_backup.take(DEPLOYS_KEPT).map(|(record, _)| record.number));
         // The newest one may be a retry that has yet to fail.
         let n_failed = have_run.iter().skip(1).take_while(|(record, _)| has_failed(record)).count();
         if n_failed >= DEPLOYS_KEPT {
-            kept.push(have_run[n_failed]);
+            numbers.insert(have_run[n_failed].0.number);
         }
+        kept.extend(have_run.into_iter().filter(|(record, _)| numbers.contains(&record.number)));
         kept
+    }
+
+    /// Returns the deploys whose backups have the data of the undos in force among the last three changes.
+    /// The backups of the other undone deploys may have the damage.
+    fn deploys_restored_by_undos(&self, name: &DeploymentName) -> BTreeSet<Revision> {
+        let changes = self.revisions_of(name).rev().filter(|record| {
+            record.is_undo() || record.new_code.as_ref().is_some_and(has_run_after_backup)
+        });
+        let recent = BTreeSet::from_iter(changes.take(DEPLOYS_KEPT).map(|record| record.number));
+        let mut undone = self.discarded_revisions(name);
+        undone.retain(|discarded| recent.contains(&discarded.end));
+
+        let mut numbers = BTreeSet::new();
+        for discarded in undone {
+            // Data returns to before the first deploy that has reached it.
+            let mut reached: BTreeSet<ServiceName> = BTreeSet::new();
+            for (record, code) in self.deploys(name).into_iter().rev() {
+                let is_undone = code.has_run && discarded.contains(&record.number);
+                if is_undone && !code.reached.is_subset(&reached) {
+                    numbers.insert(record.number);
+                    reached.extend(code.reached.iter().cloned());
+                }
+            }
+        }
+        numbers
     }
 
     /// Returns the revisions that the history needs to take deploys back.
@@ -144,6 +178,11 @@ pub(crate) fn has_same_image(
 pub(super) fn has_failed(record: &RevisionRecord) -> bool {
     matches!(record.status, RevisionStatus::Failed | RevisionStatus::RolledBack)
         || record.failure.is_some()
+}
+
+fn has_run_after_backup(code: &NewCode) -> bool {
+    code.has_run
+        && code.backups.values().any(|backup| matches!(backup, DeployBackup::Stored { .. }))
 }
 
 fn has_unexpired_backup(code: &NewCode, now: WallMs) -> bool {

@@ -6,6 +6,7 @@
 //! | file | job |
 //! |---|---|
 //! | `changes` | finds the revisions that have changed data |
+//! | `discarded` | finds the revisions that an undo has taken away, which no hint offers |
 //! | `target_data` | identifies the target's data in the groups of other revisions |
 //! | `sources` | takes a group's data from a backup, or from retired copies |
 //! | `other_code` | finds the services that must stop, and the nodes that cannot stop them |
@@ -16,6 +17,7 @@
 
 mod advice;
 mod changes;
+mod discarded;
 mod other_code;
 mod refusals;
 mod sources;

@@ -67,7 +67,12 @@ impl State {
             series.extend(changes.take_while(is_failed_deploy));
         }
         let mut targets = series.into_iter().rev().map(|own| self.code_before(own));
-        targets.find(|to| !self.has_returned_to(name, *to) && choose(self, name, *to).is_ok())
+        targets.find(|to| {
+            // Only the undo of an undo is meant to bring discarded data back.
+            (record.is_undo() || !self.is_discarded(name, *to))
+                && !self.has_returned_to(name, *to)
+                && choose(self, name, *to).is_ok()
+        })
     }
 }
 

@@ -6,11 +6,11 @@ use super::changes::recorded_kind;
 use super::choose;
 use super::target_data::{Mounted, TargetData};
 use crate::{DataGroup, State, host_of};
-use jaco_model::entity::{GroupKey, RevisionRecord};
+use jaco_model::entity::{Backup, GroupKey, RevisionRecord};
 use jaco_model::local_backup::{LOCAL_TARGET, Omission};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, ServiceName, prose};
 
-/// Adds the undo whose target is closest to `to`, and the rollback of the code alone.
+/// Adds the undo whose target is closest to `to` and not discarded, and the rollback of the code alone.
 pub(super) fn with_ways_on(
     state: &State,
     name: &DeploymentName,
@@ -21,6 +21,7 @@ pub(super) fn with_ways_on(
     let changes = state.revisions_of(name).filter(|record| recorded_kind(record).is_some());
     let mut targets = Vec::from_iter(changes.map(|record| state.code_before(record)));
     targets.retain(|other| *other != to && !state.has_returned_to(name, *other));
+    targets.retain(|other| !state.is_discarded(name, *other));
     targets.sort_by_key(|other| other.0.abs_diff(to.0));
     if let Some(other) = targets.into_iter().find(|other| choose(state, name, *other).is_ok()) {
         ways.push(format!("`{}` returns to revision {other} instead", command(name, other)));
@@ -137,7 +138,7 @@ pub(super) fn no_backup(
 pub(super) fn ungrouped(changed_in: &RevisionRecord, omission: &Omission) -> Fault {
     let hint = format!(
         "if the new code has not changed that mount, `jaco volume restore {}/ --target \
-         {LOCAL_TARGET} --at ID` takes the other data back",
+         {LOCAL_TARGET} --at ID --skip-jobs` takes the other data back",
         changed_in.spec.name
     );
     lack_of_backup(&omission.services, changed_in, &omission.reason.to_string()).with("hint", hint)
@@ -162,7 +163,8 @@ pub(super) fn copies_gone(state: &State, group: &DataGroup, undo: &RevisionRecor
     with_other_backups(state, group, &group.key, undo, fault)
 }
 
-/// Names the newest local backup of `subject` from before a revision, and the group's target.
+/// Names the newest local backup of `subject` from before a revision, and the group's target. It passes
+/// over the data that an undo has discarded.
 fn with_other_backups(
     state: &State,
     group: &DataGroup,
@@ -177,18 +179,36 @@ fn with_other_backups(
     let earlier = backups.filter(|backup| {
         backup.time <= before.applied_at && state.local_backup_of(&subgroup, backup).is_some()
     });
+    let in_force = earlier.filter(|backup| {
+        let number = state.revision_of_local_backup(&subject.deployment, backup);
+        number.is_none_or(|number| !state.is_discarded(&subject.deployment, number))
+    });
     let mut ways = Vec::new();
-    if let Some(backup) = earlier.max_by_key(|backup| backup.time) {
-        ways.push(format!(
-            "`{} --target {LOCAL_TARGET} --at {:.8}` brings back its data of {}",
-            state.command_for_group("restore", subject),
-            backup.id,
-            backup.time
-        ));
+    if let Some(backup) = in_force.max_by_key(|backup| backup.time) {
+        ways.push(way_to_backup(state, subject, backup));
     }
     if let Some(backup) = &group.backup {
         let list = state.command_for_group("backups", subject);
         ways.push(format!("`{list}` lists its backups in {}", backup.to));
     }
     if ways.is_empty() { fault } else { fault.with("hint", ways.join("; ")) }
+}
+
+/// The code goes back first and no job runs, or the code to undo would change the restored data too.
+fn way_to_backup(state: &State, subject: &GroupKey, backup: &Backup) -> String {
+    let name = &subject.deployment;
+    let time = backup.time;
+    let restore = format!(
+        "{} --target {LOCAL_TARGET} --at {:.8} --skip-jobs",
+        state.command_for_group("restore", subject),
+        backup.id
+    );
+    let number = state.revision_of_local_backup(name, backup);
+    match number.filter(|number| state.revision(name, *number).is_some()) {
+        Some(number) => format!(
+            "`jaco rollback {name} --to {number}` and then `{restore}` bring back its code and data \
+             of {time}"
+        ),
+        None => format!("`{restore}` brings back its data of {time}, whose code is not kept"),
+    }
 }
