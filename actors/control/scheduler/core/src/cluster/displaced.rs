@@ -2,8 +2,9 @@
 //!
 //! A drain or the loss of a node can stop the dependency itself, so a replica that already ran moves
 //! without waiting. It keeps its revision: the new one still waits, for example for a migration.
+//! Code that an undo has taken back does not return this way, because it would meet the restored data.
 //!
-//! Tested by `tests/testdata/31_displaced.txt`.
+//! Tested by `tests/testdata/31_displaced.txt` and `tests/scheduler/displaced.rs`.
 
 use crate::cluster::node_status::must_leave;
 use crate::deploy::dependencies;
@@ -12,6 +13,7 @@ use crate::pass::service::Service;
 use crate::pass::slot_view::SlotView;
 use jaco_model::entity::Instance;
 use jaco_state::State;
+use std::sync::Arc;
 
 /// Returns the instance that the slot's next one replaces, if it ran, cannot stay on its node, and
 /// its service waits for a dependency.
@@ -22,12 +24,11 @@ pub(crate) fn instance<'a>(
     slot: &SlotView<'a>,
 ) -> Option<&'a Instance> {
     let last = slot.outdated.last().copied().or(slot.last_lost()).or(slot.last_ended())?;
-    let status = &last.status;
-    let has_served = status.was_ready() || status.last_health_at.is_some();
-    if !has_served
-        || service.job.is_some()
-        || status.has_completed()
+    if service.job.is_some()
+        || last.status.has_completed()
         || state.spec_of(last).is_none()
+        || !has_served(state, slot, last)
+        || state.has_undone_code(last)
     {
         return None;
     }
@@ -38,6 +39,14 @@ pub(crate) fn instance<'a>(
         !state.can_act(&last.node) && has_unmet_dependency(state, service)
     };
     if is_displaced { Some(last) } else { None }
+}
+
+/// Earlier instances with the same spec count, because a successor may be displaced before it starts.
+fn has_served(state: &State, slot: &SlotView<'_>, last: &Instance) -> bool {
+    let past = slot.replica.into_iter().flat_map(|replica| &replica.past);
+    let all = state.instances_of(&slot.id).map(Arc::as_ref).chain(past);
+    all.filter(|instance| instance.spec_hash == last.spec_hash)
+        .any(|instance| instance.status.was_ready() || instance.status.last_health_at.is_some())
 }
 
 /// Returns true if the slot's two outdated instances are a move that is in progress.

@@ -6,6 +6,7 @@ mod broken_paths;
 mod data;
 mod data_model;
 mod deploy_backups;
+mod displaced;
 mod golden;
 mod large_deployments;
 mod manifests;

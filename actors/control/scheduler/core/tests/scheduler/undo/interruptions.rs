@@ -99,6 +99,32 @@ fn other_code_whose_node_goes_down_during_the_work_fails_it() {
 }
 
 #[test]
+fn undone_code_does_not_return_when_its_last_node_goes_down() {
+    let mut world = World::new(4);
+    let [first, second] =
+        [1, 2].map(|image| format!("web image={image} hosts=c,d after=db after=files"));
+    world.apply(revision(&[DB, FILES, &first])).unwrap();
+    world.converge();
+    deploy(&mut world, &[DB, FILES, &second]);
+    let web = world.state.instances.values().find(|own| own.service.as_str() == "web").unwrap();
+    let replica = web.id.replica.clone();
+    let host = world.node_name(&web.node);
+
+    world.send(command(&world, None)).unwrap();
+    fill(&mut world, "db");
+    fill(&mut world, "files");
+    world.converge();
+    assert_eq!(phases(&world), [DataPhase::Switched; 2]);
+    world.set_alive(&host, false);
+    settle(&mut world);
+
+    let past = world.state.replicas[&replica].past.iter();
+    assert_eq!(past.filter(|own| own.revision == Revision(2)).count(), 1);
+    let present = Vec::from_iter(world.state.instances_of(&replica).map(|own| own.revision));
+    assert_eq!(present, [Revision(3)]);
+}
+
+#[test]
 fn a_rotation_a_rescue_or_a_deletion_during_the_work_fails_all() {
     let interruptions: [fn(&World) -> Command; 3] = [
         |_| rotation(false),

@@ -48,6 +48,15 @@ impl State {
         Ok(())
     }
 
+    /// Returns true for an instance from before the last undo, with other code than that has restored.
+    pub fn has_undone_code(&self, instance: &Instance) -> bool {
+        let undo = self.revisions_of(&instance.deployment).rfind(|record| record.is_undo());
+        undo.is_some_and(|undo| {
+            instance.revision < undo.number
+                && differs(self, undo, instance.revision, &instance.service)
+        })
+    }
+
     /// Returns true for a member that is down or lacks its engine.
     pub(crate) fn is_silent_member(&self, node: &NodeId) -> bool {
         self.nodes.contains_key(node) && !self.can_act(node)
