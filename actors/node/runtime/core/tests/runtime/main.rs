@@ -8,6 +8,7 @@ mod engine;
 mod fixture;
 mod golden;
 mod random;
+mod recoveries;
 mod retired_services;
 mod route_ports;
 mod script;
