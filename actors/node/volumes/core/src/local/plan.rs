@@ -98,6 +98,8 @@ impl LocalPlanner {
         if !deploys.is_empty() || running.iter().any(is_deploy) {
             // A requested backup that yields begins again afterwards.
             self.begun_at.clear();
+            // A prune that yields has not failed.
+            self.pruned_at.retain(|key, _| !running.contains(&LocalWork::Prune(key.clone())));
             return plan_deploys(&deploys, running, store);
         }
         if !running.is_empty() {
@@ -176,7 +178,10 @@ impl LocalPlanner {
         let mut prunes = Vec::new();
         for (key, record) in store.records.iter().filter(|(_, record)| record.has_leftovers(now)) {
             let retry = after(self.pruned_at.get(key).copied(), PRUNE_RETRY);
-            let time = after(record.began_at, PRUNE_AFTER).max(retry);
+            // Deploys in quick succession would put the prune off for ever, and all lack their backups.
+            let lacks_room = record.bytes_wanted > 0;
+            let wait = if lacks_room { Millis(0) } else { PRUNE_AFTER };
+            let time = after(record.began_at, wait).max(retry);
             prunes.push((time, LocalWork::Prune(key.clone())));
         }
         prunes

@@ -144,6 +144,33 @@ fn the_spool_of_a_killed_agent_is_removed_although_no_backup_follows() {
 }
 
 #[test]
+fn a_prune_waits_for_a_deploy_unless_its_backup_has_lacked_room() {
+    let mut host = Host::new();
+    host.stock("wiki", 2_000, &[None]).needs_prune = true;
+    assert_eq!(host.plan(&[], 0).start, []);
+
+    let record = host.stock("wiki", 2_000, &[None]);
+    record.needs_prune = true;
+    record.bytes_wanted = 1;
+    assert_eq!(host.plan(&[], 0).start, [LocalWork::Prune(host.key("wiki"))]);
+}
+
+#[test]
+fn a_prune_that_a_deploy_has_cancelled_begins_again_but_a_failed_one_waits() {
+    let mut host = Host::new();
+    host.stock("wiki", 2_000, &[None]).needs_prune = true;
+    let prune = [LocalWork::Prune(host.key("wiki"))];
+    assert_eq!(host.plan(&[], 1).start, prune);
+
+    let before_deploy = host.state.clone();
+    host.deploy("blog");
+    assert_eq!(host.plan(&prune, 1).cancel, prune);
+    host.state = before_deploy;
+    assert_eq!(host.plan(&[], 2).start, prune);
+    assert_eq!(host.plan(&[], 3).start, []);
+}
+
+#[test]
 fn the_headroom_costs_deleted_deployments_and_then_one_old_backup_for_each_prune() {
     let mut host = Host::new();
     let request = host.deploy("shop");
