@@ -223,11 +223,16 @@ fn row_of_new_code(world: &World, record: &RevisionRecord, backup: &str) -> Opti
     let services = &record.new_code.as_ref()?.services;
     // A version that an earlier revision has may have run then, and may go on in other services.
     let is_first = oracle.revisions.range(..record.number).all(|(_, own)| own.version != version);
+    // So may its containers, if a rollback has yet to replace them.
+    let earlier_writes = &writes[..n_rows as usize];
+    let is_new = |write: &Write| {
+        services.contains(&write.service)
+            && earlier_writes.iter().all(|earlier| earlier.instance != write.instance)
+    };
     let mut rows = find_snapshot(world, backup)?.files.values().flat_map(rows);
     rows.find(|row| {
         let write = writer_of(writes, *row);
-        write.version == version
-            && (is_first || (*row >= n_rows && services.contains(&write.service)))
+        write.version == version && (is_first || is_new(write))
     })
 }
 

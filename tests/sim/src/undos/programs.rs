@@ -34,6 +34,7 @@ pub(super) enum Flaw {
 pub(super) struct Write {
     pub(super) version: Version,
     pub(super) service: ServiceName,
+    pub(super) instance: InstanceId,
 }
 
 /// A container of the deployment, as its engine has it.
@@ -121,9 +122,10 @@ fn write_rows(world: &mut World, writer: &Program, all: &[Program]) {
         let World { hosts, undos: Some(scenario), .. } = world else { return };
         let Some(disk) = hosts[store.host.0].engine.files.get_mut(volume) else { continue };
         let row = scenario.writes.len() as u64;
-        scenario.writes.push(Write { version, service: writer.service.clone() });
+        let Program { host, instance, service, .. } = writer;
+        let write = Write { version, service: service.clone(), instance: instance.clone() };
+        scenario.writes.push(write);
         let written = append_row(disk, row);
-        let Program { host, instance, .. } = writer;
         world.trace.note(world.now, &[18, host.number(), row], || {
             format!("{host}   {instance} of {version:?} writes {row} to {volume} of {}", store.host)
         });

@@ -16,6 +16,7 @@ const FIRST_SEEDS: &[(Bug, u64)] = &[
     (Bug::UnrecordedData, 5),
     // With seed 1, it keeps the group out of sync before a commit can be lost.
     (Bug::UnnumberedReports, 2),
+    (Bug::LateBackupReport, 3),
 ];
 
 /// Returns a seed that finds the bug, and the violation.
