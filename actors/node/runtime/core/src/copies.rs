@@ -55,23 +55,6 @@ pub(crate) fn removed_originals<'a>(
     removed.map(|copy| &copy.key.name).collect()
 }
 
-/// Returns the volumes of the recoveries that have ended on the node since the state `before`. This core
-/// has not created them.
-pub(crate) fn returned_volumes(before: &State, state: &State, node: &NodeId) -> Vec<String> {
-    let mut names = Vec::new();
-    for retired in before.retired_deployments.values() {
-        let record = state.retired_deployments.get(&retired.key);
-        let next_task = record.and_then(|record| record.task_of(node));
-        let returning = Some(RetiredTask::Return);
-        if retired.task_of(node) == returning && next_task != returning {
-            let local = before.volumes.values().filter(|volume| volume.node == *node);
-            let own = local.filter(|volume| volume.deployment == retired.key.deployment);
-            names.extend(own.map(|volume| volume.name.clone()));
-        }
-    }
-    names
-}
-
 /// Plans the volume of a copy as the current revision would create the original. Returns `None` for
 /// a host directory, and if that revision lacks the volume.
 pub fn copy_plan(state: &State, copy: &VolumeCopy) -> Option<VolumePlan> {

@@ -5,7 +5,7 @@
 use crate::address_allocator::AddressAllocator;
 use crate::arrivals;
 use crate::context::Context;
-use crate::copies::{removed_originals, returned_volumes};
+use crate::copies::removed_originals;
 use crate::engine_outage::OutageMonitor;
 use crate::garbage_collect::{self, GarbageCollector};
 use crate::hold::{Holds, Surroundings};
@@ -173,7 +173,7 @@ impl RuntimeCore {
         if let Some(before) = &self.state {
             let removed = removed_originals(before, &state, node);
             self.resources.invalidate(removed.into_iter(), Doubt::Removed);
-            self.resources.expect_volumes(returned_volumes(before, &state, node));
+            self.resources.expect_volumes(garbage_collect::new_removals(before, &state, node));
         }
         self.tasks.assign(&state, node, &self.settings, self.node.is_engine_observed());
         self.garbage.state_changed(self.state.as_deref(), &state, node);

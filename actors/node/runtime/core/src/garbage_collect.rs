@@ -8,7 +8,7 @@ use crate::task::{Phase, Task};
 use crate::tasks::Tasks;
 use jaco_model::NodeId;
 use jaco_model::command::VolumeReport;
-use jaco_model::entity::Scope;
+use jaco_model::entity::{Scope, Volume};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -119,17 +119,28 @@ pub(crate) fn unreported_volumes(
     reports
 }
 
+/// Engine names of the volumes whose removal has become due since the state `before`. A recovery may have
+/// brought them back since the last observation, even in states that this core has not received.
+pub(crate) fn new_removals(before: &State, state: &State, node: &NodeId) -> Vec<String> {
+    let earlier = removing(before, node);
+    let names = removing(state, node).into_keys().filter(|name| !earlier.contains_key(name));
+    names.filter_map(|name| volume_location(state, &name, node)).collect()
+}
+
+/// Returns the report of each volume whose removal is due.
 fn removing(state: &State, node: &NodeId) -> BTreeMap<String, VolumeReport> {
     // The content store removes written files.
     let here = state.removals_on(node).filter(|volume| !volume.is_written_file());
-    let report = |volume: &std::sync::Arc<jaco_model::entity::Volume>| VolumeReport {
+    // A rename can create the volume until the node has reported the task that has replaced it.
+    let due = here.filter(|volume| state.task_before_start(&volume.deployment, node).is_none());
+    let report = |volume: &Volume| VolumeReport {
         name: volume.name.clone(),
         deployment: volume.deployment.clone(),
         key: volume.key.clone(),
         driver: volume.driver.clone(),
         present: false,
     };
-    here.map(|volume| (volume.name.clone(), report(volume))).collect()
+    due.map(|volume| (volume.name.clone(), report(volume))).collect()
 }
 
 fn present(tasks: &Tasks) -> impl Iterator<Item = &Task> {

@@ -61,7 +61,7 @@ pub(crate) enum Doubt {
     FailedCreate,
     /// The node has removed it as a replaced copy, or the engine has not found it.
     Removed,
-    /// The recovery of a deployment has brought it back, unless that was interrupted.
+    /// Its removal is due, and the recovery of a deployment may have brought it back.
     Unobserved,
 }
 
@@ -95,10 +95,14 @@ impl Resources {
         self.volumes.clear();
     }
 
-    /// Replaces the entries with an observation, except those with an operation in flight.
+    /// Replaces the entries with an observation, except those with an operation in flight and the
+    /// expected volumes that it lacks.
     pub(crate) fn observe(&mut self, networks: &[ObservedNetwork], volumes: &[ObservedVolume]) {
         self.networks.retain(|_, state| state.is_changing());
-        self.volumes.retain(|_, state| state.is_changing());
+        // The observation may have begun before an expected volume came back.
+        self.volumes.retain(|_, state| {
+            state.is_changing() || *state == ResourceState::Doubted(Doubt::Unobserved)
+        });
         for seen in networks {
             let present = ResourceState::Present(NetworkConfig::observed(seen));
             self.networks.entry(seen.name.clone()).or_insert(present);
@@ -112,7 +116,9 @@ impl Resources {
             {
                 self.anonymous.insert(volume.name.clone(), (deployment.into(), service.into()));
             }
-            self.volumes.entry(volume.name.clone()).or_insert(ResourceState::Present(()));
+            if !self.volumes.get(&volume.name).is_some_and(ResourceState::is_changing) {
+                self.volumes.insert(volume.name.clone(), ResourceState::Present(()));
+            }
         }
     }
 
