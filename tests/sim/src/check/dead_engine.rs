@@ -6,6 +6,7 @@ use jaco_model::ErrorCode;
 use jaco_model::entity::{Desired, Instance, InstanceState};
 use jaco_model::spec::{NodeLossAction, RestartCondition};
 use jaco_state::State;
+use std::sync::Arc;
 
 impl Host {
     /// Checks that the node reports its engine, and that its instances have left or may stay.
@@ -40,6 +41,20 @@ impl Host {
         let has_failed = instance.status.state == InstanceState::Failed;
         let has_successor =
             state.instances_of(&instance.id.replica).any(|other| other.id > instance.id);
-        runs || has_failed || has_successor || may_have_completed || is_tied || fits_nowhere
+        let is_unmet = waiting.is_some_and(|fault| fault.code == ErrorCode::DependsOnUnmet);
+        // Only code that has served, and that no undo has taken back, moves ahead of `depends_on`.
+        let awaits_dependency =
+            is_unmet && (!has_spec_served(state, instance) || state.has_undone_code(instance));
+        let cannot_move = is_tied || fits_nowhere || awaits_dependency;
+        runs || has_failed || has_successor || may_have_completed || cannot_move
     }
+}
+
+/// Returns true if this instance, or another of its replica with the same spec, has served.
+fn has_spec_served(state: &State, instance: &Instance) -> bool {
+    let replica = &instance.id.replica;
+    let past = state.replicas.get(replica).into_iter().flat_map(|replica| &replica.past);
+    let all = state.instances_of(replica).map(Arc::as_ref).chain(past);
+    all.filter(|other| other.spec_hash == instance.spec_hash)
+        .any(|other| other.status.was_ready() || other.status.last_health_at.is_some())
 }
