@@ -41,6 +41,8 @@ pub(super) struct Ambushes {
     requests: BTreeMap<u64, bool>,
     /// The host that gets no message from the leader, and until when.
     lagging: Option<(HostId, Micros)>,
+    /// The next deploy backup is to take too long on a node that stays reachable.
+    pub(super) is_slow_backup_due: bool,
 }
 
 impl Ambushes {
@@ -54,6 +56,7 @@ pub(super) fn lay_ambushes(world: &mut World) {
         return;
     }
     end_some_partitions(world);
+    slow_down_backup(world);
     begin_lag(world);
     continue_lag(world);
     let state = world.ledger.newest.clone();
@@ -81,6 +84,26 @@ fn strike(world: &mut World, operation: &DataOperation) {
     faults::cut_off_outage(world);
 }
 
+/// Lets new code wait until its time is over. A lag rarely does, because after a change of the leader the
+/// node is declared down first.
+fn slow_down_backup(world: &mut World) {
+    if !world.undos.as_ref().is_some_and(|scenario| scenario.ambushes.is_slow_backup_due) {
+        return;
+    }
+    let state = world.ledger.newest.clone();
+    let Some(code) = state.pending_code(&blog::name()) else { return };
+    let hosts = Vec::from_iter(code.backups.keys().filter_map(|node| world.host_of(node)));
+    let now = world.now;
+    let Some(host) = delay_one_backup(world, hosts) else { return };
+    world.trace.note(now, &[44, host.number()], || format!("--- {host} has a slow backup"));
+    if let Some(scenario) = &mut world.undos {
+        scenario.ambushes.is_slow_backup_due = false;
+        // A lag or a later revision would end the request.
+        scenario.ambushes.requests.insert(code.request, false);
+        scenario.operator.rests_until = now + LATE_PAUSE_AFTER;
+    }
+}
+
 /// Lets a node go on with a backup for which the cluster no longer waits.
 fn begin_lag(world: &mut World) {
     let state = world.ledger.newest.clone();
@@ -97,15 +120,19 @@ fn begin_lag(world: &mut World) {
     let mut hosts = Vec::from_iter(code.backups.keys().filter_map(|node| world.host_of(node)));
     hosts.retain(|host| Some(*host) != world.leader());
     let now = world.now;
-    let found =
-        hosts.into_iter().find(|host| delay_deploy_backup(world, *host, now + LATE_PAUSE_AFTER));
-    let Some(host) = found else { return };
+    let Some(host) = delay_one_backup(world, hosts) else { return };
     world.trace.note(now, &[44, host.number()], || format!("--- {host} lags"));
     if let Some(scenario) = &mut world.undos {
         scenario.ambushes.lagging = Some((host, now + LAG));
         // A later revision would end the request.
         scenario.operator.rests_until = now + LAG;
     }
+}
+
+/// Holds up the first of these hosts whose deploy backup has yet to pause, and returns it.
+fn delay_one_backup(world: &mut World, hosts: Vec<HostId>) -> Option<HostId> {
+    let until = world.now + LATE_PAUSE_AFTER;
+    hosts.into_iter().find(|host| delay_deploy_backup(world, *host, until))
 }
 
 /// Other faults of the network do not end a lag.

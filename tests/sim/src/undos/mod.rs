@@ -108,6 +108,7 @@ impl Undos {
             blog.has_dependencies = false;
             ambushes = Ambushes::new(0, 1_000);
         }
+        ambushes.is_slow_backup_due = seed % 8 == 2 && !has_own_bug;
         let quiet_time = if seed.is_multiple_of(8) && !has_own_bug { QUIET_TIME } else { 0 };
         let has_deletions = !seed.is_multiple_of(2) && !has_own_bug;
         let deletions = has_deletions.then(|| Deletions::draw(random));
