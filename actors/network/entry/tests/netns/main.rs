@@ -57,7 +57,8 @@ fn the_holders_kernel_answers_and_its_driver_tells_a_probe_from_a_request() {
     }
     holder.assign(IPV4, false);
     holder.assign(IPV6, false);
-    hosts[0].await_output("address show -tentative", IPV6);
+    // The kernel joins the group of an IPv6 address later, and ignores questions until then.
+    hosts[0].await_output("-6 maddress show", "ff02::1:ff00:50");
     let own = Some(Ipv4Addr::new(192, 168, 1, 2));
     for (address, sender) in [(IPV4, own), (IPV6, None), (IPV4, None)] {
         let binding = asker.binding(address);
