@@ -24,6 +24,7 @@ const WORDS: &[(&str, &str)] = &[
     ("ChannelKind", "webhook slack discord ntfy email"),
     ("CopyRole", "primary filling standby retired diverged removing"),
     ("DependencyCondition", "service_started service_healthy service_completed_successfully"),
+    ("DeployBackupState", "pending stored skipped missing expired"),
     (
         "DeploymentState",
         "pending active updating degraded paused stopping stopped deleting \
@@ -53,7 +54,7 @@ const WORDS: &[(&str, &str)] = &[
     ("OperationKind", "backup restore promotion move upgrade"),
     (
         "OperationPhase",
-        "waiting capturing uploading verifying filling stopping finishing \
+        "waiting capturing uploading verifying filling filled stopping finishing \
         switched succeeded failed",
     ),
     ("OutputStream", "stdout stderr"),

@@ -108,14 +108,15 @@ fn undone_code_does_not_return_when_its_last_node_goes_down() {
     deploy(&mut world, &[DB, FILES, &second]);
     let web = world.state.instances.values().find(|own| own.service.as_str() == "web").unwrap();
     let replica = web.id.replica.clone();
-    let host = world.node_name(&web.node);
+    let node = web.node.clone();
 
     world.send(command(&world, None)).unwrap();
     fill(&mut world, "db");
     fill(&mut world, "files");
     world.converge();
     assert_eq!(phases(&world), [DataPhase::Switched; 2]);
-    world.set_alive(&host, false);
+    let epoch = world.state.nodes[&node].liveness_epoch + 1;
+    world.send(Command::SetLiveness { node, up: false, epoch, evidence: Vec::new() }).unwrap();
     settle(&mut world);
 
     let past = world.state.replicas[&replica].past.iter();
