@@ -102,7 +102,10 @@ fn a_link_that_stays_cut_returns_the_service_to_its_old_node() -> Result<()> {
 fn with_bank(test: impl FnOnce(&mut Cluster, &Bank) -> Result<()>) -> Result<()> {
     with_cluster("move-faults", 3, 3, |c| {
         with_one_server(c, |c| {
-            let bank = Bank::open(c, Database::Postgres, Storage::Volume, 5)?;
+            let mut bank = Bank::open(c, Database::Postgres, Storage::Volume, 5)?;
+            // A fault could hit the agent of a local backup instead of the move's.
+            bank.compose["x-jaco"]["backup"] = false.into();
+            bank.apply(c)?;
             // Each node imports the image of its agents, which can outlast a request of the test.
             c.node(0).ok(&["move", GROUP, "--dry-run"])?;
             test(c, &bank)

@@ -99,7 +99,10 @@ impl Shop {
             "deploy": { "placement": node.placement() },
             "x-jaco": options,
         }));
-        self.stack.write(json!({ "services": { "web": web }, "volumes": { "data": {} } }))
+        let mut compose = json!({ "services": { "web": web }, "volumes": { "data": {} } });
+        // The agent and the pause of a local backup could pass for those of the target's.
+        compose["x-jaco"] = json!({ "backup": false });
+        self.stack.write(compose)
     }
 
     /// Applies the service with these keys in `x-jaco`.

@@ -18,7 +18,8 @@ fn the_search_for_earlier_backups_starts_no_container_for_each_service() -> Resu
         for n in 0..3 {
             node.ok(&["volume", "backup", &format!("shop/app{n}")])?;
         }
-        node.ok(&["--yes", "delete", "shop", "--volumes"])?;
+        // Retiring the volumes would start agents, which the plan's count could include.
+        node.ok(&["--yes", "delete", "shop", "--purge"])?;
         let (warnings, n_containers) = plan(node, &thirty)?;
         ensure!(n_containers == 2, "{n_containers} containers, for three repositories");
         for n in 0..3 {
