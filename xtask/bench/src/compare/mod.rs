@@ -53,7 +53,14 @@ const PARTS: [PartSpec<Stack>; 3] = [
         Stack::Site,
         method!("Three replicas of nginx serve a page. Only JACO has `prefer_local`."),
     ),
-    ("app", Stack::App, method!("Two Python servers queue orders in PostgreSQL for a worker.")),
+    (
+        "app",
+        Stack::App,
+        method!(
+            "Two Python servers queue orders in PostgreSQL for a worker. Only JACO backs the \
+             database up before the edit, and its time includes that."
+        ),
+    ),
     ("services", Stack::Services, method!("30 services have a replica each, and one is edited.")),
 ];
 

@@ -26,7 +26,7 @@ pub(super) const METHOD: &str = "\
     age that the last backup reaches. JACO's upload includes its trees and indexes, but not the \
     uploaded files. A backup lasts from the creation of its agent to its end, and the figures are \
     medians. A restore to a time fills an empty directory, and lasts until the server takes writes. \
-    The idle load is what the key adds to that of the whole machine.";
+    The idle load is what the key adds to that of the whole machine. Local backups are off.";
 
 const DATABASE: Database = Database::Postgres;
 

@@ -64,7 +64,7 @@ const PARTS: [PartSpec<Part>; 25] = [
          the switch and the restart of the service. restic's restore is followed by a sync, as \
          JACO's is. For the pause, the service changes a quarter of the large files five times a \
          second. It lasts from the request to pause until Docker has answered the one to unpause. \
-         Memory is the highest peak resident size of any agent.",
+         Memory is the highest peak resident size of any agent. Local backups are off.",
     ),
     (
         "xfs",
@@ -84,7 +84,7 @@ const PARTS: [PartSpec<Part>; 25] = [
          After each move, every acknowledged row is looked up and `pg_amcheck` runs. The peer is \
          rsync over SSH, `docker stop`, rsync and `docker run`; unlike JACO, it does not sync the \
          new copy. The figures are medians of five moves. Memory is the highest peak resident \
-         size of any agent.",
+         size of any agent. Local backups are off.",
     ),
     ("upgrade", Part::Upgrade, upgrade::METHOD),
     ("undo", Part::Undo, undo::METHOD),

@@ -54,7 +54,9 @@ impl Testbed {
             "deploy": { "update_config": { "monitor": "500ms" } },
             "x-jaco": { "max_pause": "1m", "backup": { "to": "local", "schedule": "0 0 29 2 *" } },
         });
-        let compose = json!({ "services": { "db": service }, "volumes": { "data": {} } });
+        let mut compose = json!({ "services": { "db": service }, "volumes": { "data": {} } });
+        // A local backup would share the disk with a measured command, or with restic.
+        compose["x-jaco"] = json!({ "backup": false });
         testbed.jaco.apply_compose("shop", compose, true)?;
         files::generate(&testbed.volume()?, gigabytes)?;
         sleep(SETTLED);

@@ -76,6 +76,9 @@ impl Site {
         let mut web = DATABASE.client(self.host.name());
         web["command"] = json!(["python3", "-c", UPLOADER]);
         web["volumes"] = json!(["uploads:/uploads"]);
+        // The first local backup would count as idle load. The project's target still gets both.
+        db["x-jaco"]["backup"] = json!(false);
+        web["x-jaco"]["backup"] = json!(false);
         json!({ "services": { "db": db, "web": web }, "volumes": { "data": {}, "uploads": {} } })
     }
 

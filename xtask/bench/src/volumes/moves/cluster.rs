@@ -31,7 +31,9 @@ impl<'a> Cluster<'a> {
     pub(super) fn deploy(&self) -> Result<()> {
         let server = self.hosts.server(DATABASE, "data");
         let services = json!({ "db": server, "client": DATABASE.client(self.hosts.client.name()) });
-        let compose = json!({ "services": services, "volumes": { "data": {} } });
+        let mut compose = json!({ "services": services, "volumes": { "data": {} } });
+        // The agent of a local backup would count as one of a move.
+        compose["x-jaco"] = json!({ "backup": false });
         self.hosts.deploy_on_first(&self.jaco, compose)?;
         ledger_of(self.home, "db")?.fill(1000)
     }

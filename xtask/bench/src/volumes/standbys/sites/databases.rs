@@ -26,7 +26,7 @@ pub(in crate::volumes) const MARIADB_METHOD: &str = "A project with a top-level 
     random row 100 times a second. For five minutes, the age of the standby is read each second, \
     and the pauses are taken from Docker's events. The age is what a loss at that moment would cost \
     at most. Then the host loses its link and its power once, and `jaco promote` and `CHECK TABLE` \
-    follow. The lost time is the age of the oldest lost commit at the cut.";
+    follow. The lost time is the age of the oldest lost commit at the cut. Local backups are off.";
 
 /// The shortest time before a cut. It is twice the goal, so WAL that stands still misses that.
 const DELAY: Duration = Duration::from_secs(4);
@@ -53,7 +53,8 @@ pub(super) fn lose_large_mariadb(
     scale: Scale,
     reporter: &mut Reporter,
 ) -> Result<()> {
-    let keys = json!({ "standby": { "failover": "manual", "every": "1m" } });
+    // The pauses of a local backup would count as the standby's.
+    let keys = json!({ "standby": { "failover": "manual", "every": "1m" }, "backup": false });
     let project = deploy(c, Database::MariaDb, scale.mariadb_megabytes, &keys)?;
     project.await_standbys(c)?;
     let writer = start_writer(c)?;

@@ -24,13 +24,13 @@ macro_rules! method {
     ($site:literal) => {
         concat!(
             $site,
-            " Three hosts run the project with only `standby: {failover: auto, after: 1m}` in the \
-             top-level `x-jaco`, and a fourth writes through `entry.address`. Once the standby is \
-             current and the load has run for 10 s, the age in `/v1/status` is sampled four times \
-             a second for 90 s. A pause lasts from Docker's first event `pause` until its last \
-             `unpause`. The CPU time and the reads are those of all agents on the source in these \
-             90 s. The memory is the highest peak resident size of any of them, which includes the \
-             first copy."
+            " Three hosts run the project with only `standby: {failover: auto, after: 1m}` and \
+             `backup: false` in the top-level `x-jaco`, and a fourth writes through \
+             `entry.address`. Once the standby is current and the load has run for 10 s, the age \
+             in `/v1/status` is sampled four times a second for 90 s. A pause lasts from Docker's \
+             first event `pause` until its last `unpause`. The CPU time and the reads are those \
+             of all agents on the source in these 90 s. The memory is the highest peak resident \
+             size of any of them, which includes the first copy."
         )
     };
 }
@@ -154,7 +154,10 @@ fn open(c: &Cluster, site: Site, scale: Scale) -> Result<Website> {
     for service in website.project.members {
         await_healthcheck(c, service)?;
     }
-    website.project.apply(c, &standby_keys())?;
+    // The pauses and the agent of a local backup would count as the standby's.
+    let mut keys = standby_keys();
+    keys["backup"] = false.into();
+    website.project.apply(c, &keys)?;
     // A standby that lags is what this measures, so any age will do.
     website.project.await_first_copies(c)?;
     Ok(website)

@@ -22,7 +22,7 @@ pub(in crate::volumes) const METHOD: &str = "Three hosts share one disk. For the
     container. A second server with the same data runs on the same host in plain Docker, with \
     `pg_receivewal --synchronous` on the standby's host as its synchronous standby. The two are \
     loaded in turn, for 12 s each, and the figures are means. JACO makes its recovery points when \
-    they are due, and must be in sync after each sample.";
+    they are due, and must be in sync after each sample. Local backups are off.";
 
 /// Timeout for a point that is due.
 const POINT_LIMIT: Duration = Duration::from_mins(10);
@@ -34,6 +34,8 @@ pub(super) fn beside_receivewal(options: Options<'_>, reporter: &mut Reporter) -
     let template = Template::fill(Database::Postgres, options.megabytes())?;
     with_cluster_of(options.binary, "bench-sync-commits", 3, 3, |c| {
         let mut bank = template.open(c)?;
+        // A local backup would pause the server, which the standby must never do.
+        bank.compose["x-jaco"]["backup"] = false.into();
         let peer = start_peer(c, &template)?;
         let began = now();
         sync::request(c, &mut bank)?;
