@@ -86,7 +86,7 @@ fn a_host_that_was_down_during_a_deletion_retires_its_data_later() -> Result<()>
         ensure!(error["details"]["host"] == c.node(SECOND).name(), "{error:#}");
         let directory = shop.save()?;
         let recover = ["apply", &directory, "--restore-from", "@local"];
-        let error = c.node(FIRST).fails(1, &recover)?;
+        let error = c.node(FIRST).fails(1, &[&recover[..], &["--timeout", "10s"]].concat())?;
         ensure!(error.to_string().contains("node-2"), "{error:#}");
         ensure!(c.node(FIRST).containers("shop")?.is_empty(), "a part of the shop has started");
 

@@ -39,6 +39,8 @@ fn release_0_9_keeps_its_old_retired_copies_beside_local_backups() -> Result<()>
         c.node_mut(OLD).set_client(&binary);
         c.raise_level()?;
         let node = c.node(OLD);
+        // Content that is stored under a clock ahead of the disk's would pass for old garbage.
+        node.add_target("offsite", node)?;
         node.ok(&["volume", "backup", GROUP])?;
         clocks.set_all_ahead(c, MONTH)?;
         let listed = node.ok(&["volume", "backups", GROUP])?;
@@ -47,7 +49,6 @@ fn release_0_9_keeps_its_old_retired_copies_beside_local_backups() -> Result<()>
 
         // The copy is old enough, so the first backup in a target ends it. A pause would need the
         // engine's clock to be ahead too.
-        node.add_target("offsite", node)?;
         compose["services"]["db"]["x-jaco"] =
             json!({ "backup": { "to": "offsite" }, "capture": "live" });
         node.redeploy(&stack, compose)?;
