@@ -11,6 +11,7 @@ use jaco_model::command::VolumeReport;
 use jaco_model::entity::{Scope, Volume};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Notes the changes after which networks or volumes may have become unused.
 #[derive(Debug, Default)]
@@ -122,17 +123,18 @@ pub(crate) fn unreported_volumes(
 /// Engine names of the volumes whose removal has become due since the state `before`. A recovery may have
 /// brought them back since the last observation, even in states that this core has not received.
 pub(crate) fn new_removals(before: &State, state: &State, node: &NodeId) -> Vec<String> {
-    let earlier = removing(before, node);
-    let names = removing(state, node).into_keys().filter(|name| !earlier.contains_key(name));
-    names.filter_map(|name| volume_location(state, &name, node)).collect()
+    let earlier = BTreeMap::from_iter(due_removals(before, node).map(|old| (&old.name, old)));
+    // A whole recovery may lie between two removals of one volume. The second then has an equal record,
+    // but not the same one.
+    let is_new = |volume: &&Arc<Volume>| {
+        earlier.get(&volume.name).is_none_or(|old| !Arc::ptr_eq(old, volume))
+    };
+    let new = due_removals(state, node).filter(is_new);
+    new.filter_map(|volume| volume_location(state, &volume.name, node)).collect()
 }
 
 /// Returns the report of each volume whose removal is due.
 fn removing(state: &State, node: &NodeId) -> BTreeMap<String, VolumeReport> {
-    // The content store removes written files.
-    let here = state.removals_on(node).filter(|volume| !volume.is_written_file());
-    // A rename can create the volume until the node has reported the task that has replaced it.
-    let due = here.filter(|volume| state.task_before_start(&volume.deployment, node).is_none());
     let report = |volume: &Volume| VolumeReport {
         name: volume.name.clone(),
         deployment: volume.deployment.clone(),
@@ -140,7 +142,14 @@ fn removing(state: &State, node: &NodeId) -> BTreeMap<String, VolumeReport> {
         driver: volume.driver.clone(),
         present: false,
     };
-    due.map(|volume| (volume.name.clone(), report(volume))).collect()
+    due_removals(state, node).map(|volume| (volume.name.clone(), report(volume))).collect()
+}
+
+fn due_removals<'a>(state: &'a State, node: &'a NodeId) -> impl Iterator<Item = &'a Arc<Volume>> {
+    // The content store removes written files.
+    let here = state.removals_on(node).filter(|volume| !volume.is_written_file());
+    // A rename can create the volume until the node has reported the task that has replaced it.
+    here.filter(move |volume| state.task_before_start(&volume.deployment, node).is_none())
 }
 
 fn present(tasks: &Tasks) -> impl Iterator<Item = &Task> {

@@ -2,6 +2,7 @@
 
 use crate::script::Script;
 use jaco_model::WallMs;
+use jaco_model::entity::Volume;
 use jaco_model::retired_deployment::{RetiredDeployment, RetiredKey, RetiredPhase, RetiredTask};
 use jaco_runtime_core::Input;
 use std::collections::BTreeMap;
@@ -80,6 +81,30 @@ fn a_purge_removes_a_volume_whose_recovery_was_in_no_received_state() {
     let mut recovery = Recovery::new();
     recovery.bring_back();
     recovery.purge();
+    recovery.assert_erased();
+}
+
+#[test]
+fn a_purge_removes_a_volume_that_has_returned_since_its_last_received_removal() {
+    let mut recovery = Recovery::new();
+    recovery.bring_back();
+    recovery.script.run_command("delete volumes");
+    let world = &mut recovery.script.world;
+    for _ in 0..2_000 {
+        if !world.engine.volumes.contains_key(VOLUME) {
+            break;
+        }
+        world.run(1);
+    }
+    assert!(!world.engine.volumes.contains_key(VOLUME), "{:#?}", world.lines);
+
+    // The core receives no state with its own report, or with the recovery.
+    recovery.bring_back();
+    let world = &mut recovery.script.world;
+    let volume = Volume::clone(world.state.volumes.values().next().expect("it awaits its report"));
+    world.state.volumes.insert((volume.name.clone(), volume.node.clone()), Arc::new(volume));
+    world.deliver(Input::StateChanged(Arc::new(world.state.clone())));
+    recovery.script.run_command("run 2");
     recovery.assert_erased();
 }
 
