@@ -193,6 +193,16 @@ impl RevisionRecord {
         !self.replaced_data.is_empty()
     }
 
+    /// Returns its new code while that waits for backups.
+    pub fn pending_code(&self) -> Option<&NewCode> {
+        self.new_code.as_ref().filter(|code| code.awaits_backups())
+    }
+
+    /// Returns its new code unless that has got a container.
+    pub fn unrun_code(&self) -> Option<&NewCode> {
+        self.new_code.as_ref().filter(|code| !code.has_run)
+    }
+
     /// Returns the failure's details plus `revision`, `code` and `message`; empty if there is no
     /// failure.
     pub fn failure_details(&self) -> BTreeMap<String, String> {

@@ -193,10 +193,17 @@ impl State {
     /// Returns the time of a deployment's earliest known revision. Those of a deleted deployment of
     /// the same name were before it.
     pub fn first_applied_at(&self, name: &DeploymentName) -> Option<WallMs> {
-        self.deployments.get(name)?.first_applied_at.or_else(|| {
-            let (_, oldest) = self.revisions.range((name.clone(), Revision(0))..).next()?;
-            Some(oldest.applied_at)
-        })
+        let recorded = self.deployments.get(name)?.first_applied_at;
+        recorded.or_else(|| self.revisions_of(name).next().map(|oldest| oldest.applied_at))
+    }
+
+    /// Returns the kept revisions of a deployment, oldest first.
+    pub(crate) fn revisions_of<'a>(
+        &'a self,
+        name: &DeploymentName,
+    ) -> impl DoubleEndedIterator<Item = &'a RevisionRecord> + use<'a> {
+        let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
+        self.revisions.range(all).map(|(_, record)| &**record)
     }
 
     /// Returns a revision if it is still retained.

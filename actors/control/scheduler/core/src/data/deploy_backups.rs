@@ -21,7 +21,7 @@ const REQUEST_MAX: Millis = Millis::secs(15 * 60);
 
 /// Returns true while the next container of the service would wait for the backups.
 pub(crate) fn hold_back(service: &Service<'_>) -> bool {
-    pending_code(service.record).is_some_and(|code| code.services.contains(&service.spec.name))
+    service.record.pending_code().is_some_and(|code| code.services.contains(&service.spec.name))
 }
 
 /// Returns true while the `removed` services must go on. They may be what the new code replaces, and the
@@ -32,7 +32,7 @@ pub(crate) fn delay_removal(
     removed: &[ServiceName],
     decisions: &mut Decisions<'_>,
 ) -> bool {
-    let Some(code) = pending_code(record) else { return false };
+    let Some(code) = record.pending_code() else { return false };
     let replicas_of =
         |service: &ServiceName| state.replicas_of(&(record.spec.name.clone(), service.clone()));
     let lacks_room = code.services.iter().flat_map(&replicas_of).any(|replica| {
@@ -74,7 +74,7 @@ pub(crate) fn end_overdue_wait(
     decisions: &mut Decisions<'_>,
     revisit: &mut Revisit,
 ) {
-    let Some(code) = pending_code(record) else { return };
+    let Some(code) = record.pending_code() else { return };
     let deadline = match code.awaited_since {
         Some(since) => since.after(BACKUP_WAIT_MAX),
         None => record.applied_at.after(REQUEST_MAX),
@@ -84,8 +84,4 @@ pub(crate) fn end_overdue_wait(
         let change = DataStep::EndBackupWait { deployment, request: code.request };
         decisions.push(Step::Data { change });
     }
-}
-
-fn pending_code(record: &RevisionRecord) -> Option<&NewCode> {
-    record.new_code.as_ref().filter(|code| code.awaits_backups())
 }

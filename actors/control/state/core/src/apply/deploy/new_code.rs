@@ -75,15 +75,13 @@ pub(in crate::apply) fn request_backups(tx: &mut Tx<'_>, name: &DeploymentName, 
 
 /// Returns true if the revision has code which has yet to run, and which its apply has let go without a backup.
 pub(super) fn was_skipped(record: &RevisionRecord) -> bool {
-    let unrun = record.new_code.as_ref().filter(|code| !code.has_run);
-    unrun.is_some_and(|code| !code.backups.is_empty() && code.is_skipped())
+    record.unrun_code().is_some_and(|code| !code.backups.is_empty() && code.is_skipped())
 }
 
 /// Returns the last revision before the current one whose code has run.
 fn last_code<'a>(state: &'a State, name: &DeploymentName) -> Option<&'a RevisionRecord> {
     let before = state.revision(name, state.deployments.get(name)?.previous?)?;
-    let unrun = before.new_code.as_ref().filter(|code| !code.has_run);
-    let handed_on = unrun.and_then(|code| state.revision(name, code.previous));
+    let handed_on = before.unrun_code().and_then(|code| state.revision(name, code.previous));
     Some(&**handed_on.unwrap_or(before))
 }
 

@@ -285,8 +285,7 @@ pub(in crate::apply) fn kept_revisions<'a>(
     state: &'a State,
     name: &'a DeploymentName,
 ) -> impl Iterator<Item = Revision> + use<'a> {
-    let range = state.revisions.range((name.clone(), Revision(0))..);
-    range.map(|(key, _)| key).take_while(move |key| key.0 == *name).map(|key| key.1)
+    state.revisions_of(name).map(|record| record.number)
 }
 
 fn running_revisions(state: &State, name: &DeploymentName) -> BTreeSet<Revision> {

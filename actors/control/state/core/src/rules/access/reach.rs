@@ -17,7 +17,7 @@ use crate::apply::replay;
 use jaco_model::access::Rights;
 use jaco_model::entity::{Approval, ImagePin, RevisionRecord};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -193,7 +193,6 @@ impl State {
         &self,
         name: &DeploymentName,
     ) -> impl Iterator<Item = &RevisionRecord> + use<'_> {
-        let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
-        self.revisions.range(all).rev().map(|(_, record)| &**record)
+        self.revisions_of(name).rev()
     }
 }

@@ -235,37 +235,24 @@ impl<'a> RestoreLock<'a> {
         let DataOperation { id, node, fault, .. } = self.operation;
         let host = host_of(self.state, node);
         let down = if self.makes_progress() { "" } else { ", which is down" };
+        let waiting =
+            |work: &str| Fault::new(ErrorCode::VolumeWaiting, format!("{work} {host}{down}"));
         if self.operation.as_move().is_some() {
-            let message = format!("its data is being moved to {host}{down}");
-            let reason = Fault::new(ErrorCode::VolumeWaiting, message);
+            let reason = waiting("its data is being moved to");
             return reason.with_host(host).with_locking_move(id);
         }
-        if let Some(work) = self.operation.as_upgrade() {
-            let to = work.upgrade.to;
-            let message = format!("its data is being upgraded to PostgreSQL {to} on {host}{down}");
-            let reason = Fault::new(ErrorCode::VolumeWaiting, message);
-            return reason.with_host(host).with_locking_restore(id);
-        }
-        if self.operation.takes_standby() {
-            let message = format!("it is being started from its standby on {host}{down}");
-            let reason = Fault::new(ErrorCode::VolumeWaiting, message);
-            return reason.with_host(host).with_locking_restore(id);
-        }
-        if self.operation.is_undo() {
-            let message = format!("a rollback takes code and data back on {host}{down}");
-            let reason = Fault::new(ErrorCode::VolumeWaiting, message);
-            return reason.with_host(host).with_locking_restore(id);
-        }
-        let reason = match fault {
-            Some(cause) => {
-                let message = format!("the restore of its data has failed: {}", cause.message);
-                let hint = self.state.ways_after_failure(self.operation);
-                Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
-            }
-            None => {
-                let message = format!("its data is being restored on {host}{down}");
-                Fault::new(ErrorCode::VolumeWaiting, message)
-            }
+        let reason = if let Some(work) = self.operation.as_upgrade() {
+            waiting(&format!("its data is being upgraded to PostgreSQL {} on", work.upgrade.to))
+        } else if self.operation.takes_standby() {
+            waiting("it is being started from its standby on")
+        } else if self.operation.is_undo() {
+            waiting("a rollback takes code and data back on")
+        } else if let Some(cause) = fault {
+            let message = format!("the restore of its data has failed: {}", cause.message);
+            let hint = self.state.ways_after_failure(self.operation);
+            Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
+        } else {
+            waiting("its data is being restored on")
         };
         reason.with_host(host).with_locking_restore(id)
     }

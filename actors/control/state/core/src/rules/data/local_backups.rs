@@ -17,7 +17,7 @@ impl State {
     /// The number of requests for local backups that a deployment keeps for the clients that follow them.
     pub const LOCAL_REQUESTS_KEPT: usize = 16;
 
-    /// Returns that of a deployment, also if it was deleted without its data.
+    /// Returns the incarnation of a deployment, also if it was deleted without its data.
     pub fn incarnation_of(&self, name: &DeploymentName) -> Option<Incarnation> {
         match self.deployments.get(name) {
             Some(deployment) => Some(deployment.incarnation),

@@ -7,14 +7,13 @@
 use crate::State;
 use jaco_model::entity::RevisionRecord;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{ContentId, DeploymentName, Revision, WallMs};
+use jaco_model::{ContentId, DeploymentName, WallMs};
 use std::collections::BTreeMap;
 
 impl State {
     /// Returns the time of content that a retained revision of the deployment mounts.
     pub fn file_time(&self, deployment: &DeploymentName, content: &ContentId) -> Option<WallMs> {
-        let all = (deployment.clone(), Revision(0))..=(deployment.clone(), Revision(u64::MAX));
-        let records = || self.revisions.range(all.clone()).map(|(_, record)| record);
+        let records = || self.revisions_of(deployment);
         let recorded = records().rev().find_map(|record| record.file_times.get(content).copied());
         recorded.or_else(|| {
             records().find(|record| mounts(record, content)).map(|record| record.applied_at)

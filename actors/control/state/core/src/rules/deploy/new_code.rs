@@ -46,7 +46,7 @@ impl State {
 
     /// Returns the new code of the current revision while it has pending backups. No other revision has any.
     pub fn pending_code(&self, name: &DeploymentName) -> Option<&NewCode> {
-        self.current(name)?.new_code.as_ref().filter(|code| code.awaits_backups())
+        self.current(name)?.pending_code()
     }
 
     /// Returns true while an instance may neither get a container nor start one for the first time.
@@ -151,9 +151,8 @@ impl State {
         }
         // Code that has not run hands its comparison on to the next revision.
         for number in deployment.previous.into_iter().chain([deployment.revision]) {
-            let code = self.revision(name, number).and_then(|record| record.new_code.as_ref());
-            let unrun = code.filter(|code| !code.has_run && !code.is_skipped());
-            needed.extend(unrun.map(|code| code.previous));
+            let unrun = self.revision(name, number).and_then(|record| record.unrun_code());
+            needed.extend(unrun.filter(|code| !code.is_skipped()).map(|code| code.previous));
         }
         needed
     }

@@ -3,7 +3,7 @@
 use crate::State;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{Node, Volume};
-use jaco_model::{DeploymentName, NodeId, Revision, name};
+use jaco_model::{DeploymentName, NodeId, name};
 use std::collections::BTreeSet;
 
 /// A volume or a written host path that was on a removed node.
@@ -57,8 +57,7 @@ impl State {
         if volume.name == name::volume_name(deployment, key) {
             return false;
         }
-        let all = (deployment.clone(), Revision(0))..=(deployment.clone(), Revision(u64::MAX));
-        let records = self.revisions.range(all).map(|(_, record)| record);
+        let records = self.revisions_of(deployment);
         let mut declared = records.filter_map(|record| record.spec.volumes.get(key));
         declared.any(|declared| declared.adopted().any(|(name, _)| name == volume.name))
     }

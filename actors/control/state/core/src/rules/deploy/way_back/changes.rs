@@ -110,17 +110,8 @@ impl State {
     /// Does the same for an undo, whose revision need not exist yet.
     pub(super) fn code_before_undo(&self, name: &DeploymentName, undo: Revision) -> Revision {
         let number = Revision(undo.0.saturating_sub(1));
-        let code = self.revision(name, number).and_then(|own| own.new_code.as_ref());
-        code.filter(|code| !code.has_run).map_or(number, |code| code.previous)
-    }
-
-    /// Returns the kept revisions of a deployment, oldest first.
-    pub(crate) fn revisions_of<'a>(
-        &'a self,
-        name: &DeploymentName,
-    ) -> impl DoubleEndedIterator<Item = &'a RevisionRecord> + use<'a> {
-        let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
-        self.revisions.range(all).map(|(_, record)| &**record)
+        let code = self.revision(name, number).and_then(|record| record.unrun_code());
+        code.map_or(number, |code| code.previous)
     }
 }
 
@@ -145,7 +136,7 @@ pub(super) fn since<'a>(state: &'a State, target: &'a RevisionRecord) -> Vec<Cha
 
 /// Returns false for a revision whose new code has never got a container.
 pub(super) fn has_run(record: &RevisionRecord) -> bool {
-    record.new_code.as_ref().is_none_or(|code| code.has_run)
+    record.unrun_code().is_none()
 }
 
 pub(super) fn recorded_kind(record: &RevisionRecord) -> Option<ChangeKind<'_>> {
