@@ -220,7 +220,7 @@ impl EffectRouter {
                     Delivery::Runtime(jaco_runtime_core::Input::Proposed { op, result })
                 };
                 let has_failed_start = reports_failed_start(&command);
-                let mut steps = self.propose_own(now, Origin::Core(op, reply), command);
+                let mut steps = self.propose_own(now, Origin::Core(op, reply), *command);
                 if has_failed_start {
                     steps.extend(self.doubt_starts(now));
                 }

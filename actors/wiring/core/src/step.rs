@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 /// An action for the host. Steps must run in order.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a step is performed at once, and never stored")]
 pub enum Step {
     /// Put an input into a core's mailbox.
     Deliver(Box<Delivery>),

@@ -19,7 +19,7 @@ pub enum Effect {
     Propose {
         /// Answered by `Proposed`.
         op: OpId,
-        command: Command,
+        command: Box<Command>,
     },
     /// Publish the addresses of all local containers, by network key. DNS uses them to serve a new
     /// container before its address is in the replicated state. There is no response.

@@ -243,7 +243,7 @@ impl NodeMonitor {
         let node = host.node.clone();
         self.report = Some(ops.issue(Subject::NodeReport, |op| Effect::Propose {
             op,
-            command: Command::ReportNode { node, status, facts: Box::new(facts) },
+            command: Box::new(Command::ReportNode { node, status, facts: Box::new(facts) }),
         }));
     }
 

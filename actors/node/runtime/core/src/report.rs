@@ -158,7 +158,7 @@ impl Reporter {
         let node = node.clone();
         let op = ops.issue(Subject::Report, |op| Effect::Propose {
             op,
-            command: Command::Report { node, instances, volumes: changed },
+            command: Box::new(Command::Report { node, instances, volumes: changed }),
         });
         self.in_flight.insert(op, keys);
     }

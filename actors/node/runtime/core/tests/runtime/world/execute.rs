@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 impl World {
     pub(super) fn execute(&mut self, effect: Effect, alive: bool) -> Option<Input> {
         if let Effect::Propose { op, command } = effect {
-            return Some(self.propose(op, command, alive));
+            return Some(self.propose(op, *command, alive));
         }
         if let Effect::RenewLease { op } = effect {
             return Some(Input::LeaseRenewed { op, is_current: !self.fails("lease") });
