@@ -9,19 +9,17 @@ mod survey;
 use crate::backend::Files;
 use crate::daemon::Daemon;
 use jaco_model::{ErrorCode, Fault};
-use jaco_wire::agent::{Repository, StoreRequest};
+use jaco_wire::agent::{DAMAGE_DIRECTORY, Repository, StoreRequest};
 use rustic_core::Id;
 use std::collections::BTreeSet;
 
 pub(crate) use survey::{Survey, is_sound};
 
-const DIRECTORY: &str = "jaco-damage";
-
 const TEXT: &[u8] = b"JACO has found the file with this name lost or damaged.\n";
 
 /// Returns the ids in all notes.
 pub(crate) fn noted(files: &Files) -> Result<BTreeSet<Id>, Fault> {
-    let entries = files.list_directory(DIRECTORY)?;
+    let entries = files.list_directory(DAMAGE_DIRECTORY)?;
     Ok(entries.iter().filter_map(|entry| entry.path.parse().ok()).collect())
 }
 
@@ -53,5 +51,5 @@ pub(crate) fn note_cause(daemon: &Daemon, repository: &Repository, fault: Fault)
 }
 
 fn path(id: &Id) -> String {
-    format!("{DIRECTORY}/{}", id.to_hex().as_str())
+    format!("{DAMAGE_DIRECTORY}/{}", id.to_hex().as_str())
 }

@@ -37,3 +37,6 @@ pub use wal_receiver::{
 
 /// The argument of `jacod` that runs the agent. The path of the socket follows.
 pub const VERB: &str = "volume-agent";
+
+/// The directory of a repository in which a reader notes the damage that it has met.
+pub const DAMAGE_DIRECTORY: &str = "jaco-damage";

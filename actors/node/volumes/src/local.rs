@@ -1,7 +1,7 @@
 //! Runs the local backups of this node. `jaco-volumes-core` makes all decisions.
 //!
-//! Four loops share the [`LocalBackups`], and none waits for another: one loads the store, one starts
-//! the agents, one removes backups, and one reports. So a missing leader stops only the reports.
+//! Three loops share the loaded [`LocalBackups`], and none waits for another: one starts the agents, one
+//! removes backups, and one reports. So a missing leader stops only the reports.
 
 mod files;
 mod stores;
@@ -95,7 +95,7 @@ async fn until_membership_changes(volumes: &Volumes, member: Option<&(String, No
 }
 
 async fn start_work(volumes: &Volumes, me: &NodeId) -> ! {
-    // The recovery would remove the work volume of a backup.
+    // An agent of the previous daemon may still write to the spools that this work removes.
     let mut recovery = volumes.local.is_recovered.subscribe();
     drop(recovery.wait_for(|is_recovered| *is_recovered).await);
     let mut planner = LocalPlanner::new(task::blocking(host_zone).await);
@@ -252,11 +252,7 @@ async fn keep_up(volumes: &Volumes, is_member: bool) -> ! {
 }
 
 async fn until_current(volumes: &Volumes) {
-    loop {
-        if let Ok(index) = volumes.cluster.read_index().await {
-            volumes.until(|state| state.applied_index >= index).await;
-            return;
-        }
+    while volumes.catch_up().await.is_err() {
         sleep(Duration::from_secs(1)).await;
     }
 }

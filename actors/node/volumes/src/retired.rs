@@ -84,8 +84,7 @@ async fn await_and_perform(
     }
     // The state of a daemon that has just started may have a task that was done long ago. It would
     // then take the volumes of a later deployment.
-    let index = volumes.cluster.read_index().await?;
-    volumes.until(|state| state.applied_index >= index).await;
+    volumes.catch_up().await?;
     if volumes.cluster.me().as_ref() != Some(me) {
         return Ok(());
     }
@@ -314,13 +313,17 @@ async fn evict(volumes: &Volumes, engine: &Engine) -> Result<bool, Fault> {
     // A volume that the engine refuses to remove must not keep the others from making room.
     while let Some(volume) = next_eviction(&volumes.state(), me.as_ref(), &found).cloned() {
         let location = volume.location();
-        lock(&volumes.evicted_deployments).insert(volume.key.clone());
+        // The other loop may report the volume as gone before the engine has answered.
+        let is_first = lock(&volumes.evicted_deployments).insert(volume.key.clone());
         match engine.remove_volume(&location).await {
             Ok(()) => {
                 tracing::warn!(volume = location, "erased a retired volume to make room");
                 return Ok(true);
             }
             Err(fault) => result = Err(engine_fault(fault)),
+        }
+        if is_first {
+            lock(&volumes.evicted_deployments).remove(&volume.key);
         }
         found.retain(|other| *other != volume);
     }

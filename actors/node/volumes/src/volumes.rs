@@ -164,6 +164,13 @@ impl Volumes {
         }
     }
 
+    /// Waits until the state has every write that was acknowledged before the call. Needs a leader.
+    pub(crate) async fn catch_up(&self) -> Result<(), Fault> {
+        let index = self.cluster.read_index().await?;
+        self.until(|state| state.applied_index >= index).await;
+        Ok(())
+    }
+
     /// Returns the name of this node for messages.
     pub(crate) fn host(&self) -> String {
         self.cluster.me().map_or_else(|| "this node".to_owned(), |me| host_of(&self.state(), &me))

@@ -7,6 +7,7 @@
 //! | `pauses` | how often backups and standbys together may pause a group, and which healthchecks it runs for that |
 //! | `frequent` | whether and when it makes the backups of `backup.every` |
 //! | `local` | the times, the budget and the expiry of local backups |
+//! | `retired` | when the volumes of a deleted deployment are set aside, brought back and erased |
 //! | `mover`, `convergence`, `retries`, `room` | the steps of a move on its new node |
 //! | `source` | the answers of a move's old node |
 //! | `standby`, `feed_terms`, `boot_record` | whether a source may feed its standby, and for how long |

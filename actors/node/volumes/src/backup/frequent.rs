@@ -60,8 +60,7 @@ async fn keep_backing_up(volumes: &Volumes, me: &NodeId, key: &GroupKey) -> Resu
         }
         // A node that was cut off may have lost the group to another, which now writes to the
         // repository. Only a state that is known to be current rules that out.
-        let index = volumes.cluster.read_index().await?;
-        volumes.until(|state| state.applied_index >= index).await;
+        volumes.catch_up().await?;
         if let Some(report) = attempt(volumes, me, key).await {
             volumes.report(report).await?;
         }

@@ -182,16 +182,16 @@ impl Job<'_> {
         parts.retain(|found| group.services.contains(&found.part.service));
         places.retain(|place| group.services.contains(&place.part.service));
         let Some(first) = places.first() else { return Ok(()) };
-        // A deploy does not wait for a full backup that only shortens a later recovery.
-        let is_deploy = purpose == PausePurpose::DeployBackup;
+        // Neither a deploy nor a user waits for a full backup that only shortens a later recovery.
+        let is_awaited = purpose == PausePurpose::DeployBackup;
         let options = FrequentOptions {
             cache: first.work.join("local-wal"),
             maintenance: MaintenanceLevel::None,
-            wal_bytes_allowed: if is_deploy { u64::MAX } else { WAL_BYTES_ALLOWED },
+            wal_bytes_allowed: if is_awaited { u64::MAX } else { WAL_BYTES_ALLOWED },
         };
         let mut task = self.task(&engine, &groups, places).await?;
         task.local_limits = Some(admission.limits);
-        let pause_refusal = if is_deploy {
+        let pause_refusal = if is_awaited {
             None
         } else {
             refusal_of_backup(volumes, &group, &parts, purpose).await?
@@ -206,7 +206,7 @@ impl Job<'_> {
             results,
         };
         let turns =
-            if is_deploy { None } else { LocalSubject::find(state, &key.node, &key.deployment) };
+            if is_awaited { None } else { LocalSubject::find(state, &key.node, &key.deployment) };
         let session = BackupSession::new(volumes, work, task.now)
             .limited(attempt.pauses_left(), admission.limits.wal_bytes)
             .taking_turns(turns);

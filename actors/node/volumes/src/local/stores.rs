@@ -15,16 +15,14 @@ use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::{Items, Method, Raw, StreamCall};
 use jaco_targets::{Directory, Store};
 use jaco_volumes_core::LocalRoom;
-use jaco_wire::agent::{Answer, Outcome, Repository, StoreRequest, Task};
+use jaco_wire::agent::{Answer, DAMAGE_DIRECTORY, Outcome, Repository, StoreRequest, Task};
 use serde::{Deserialize, Serialize};
+use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::OwnedRwLockReadGuard;
 
 /// It protects nothing. It has the form of a generated one, whose key is cheap to derive.
 const PASSWORD: &str = "00000000000000000000000000000000";
-
-/// The directory in which a reader notes the damage that it has met.
-const DAMAGE_NOTES: &str = "jaco-damage/";
 
 /// The requests of another node that are served at a time.
 const REQUESTS_AT_ONCE: usize = 4;
@@ -199,7 +197,7 @@ impl Store for ReadOnly {
                 StoreRequest::Read { .. } | StoreRequest::List { .. } => {
                     self.files.call(request, payload).await
                 }
-                StoreRequest::Write { path } if path.starts_with(DAMAGE_NOTES) => {
+                StoreRequest::Write { path } if Path::new(path).starts_with(DAMAGE_DIRECTORY) => {
                     self.local.save(&self.key, |record| record.is_damaged = true).await?;
                     Ok((Answer::Done, Bytes::new()))
                 }
@@ -216,7 +214,6 @@ mod tests {
     use super::*;
     use jaco_model::local_backup::Incarnation;
     use jaco_volumes_core::LocalRecord;
-    use std::path::Path;
 
     /// Returns a store whose one repository has used up the budget.
     fn spent(directory: &Path) -> (Arc<dyn Store>, Arc<LocalBackups>, RepositoryKey) {

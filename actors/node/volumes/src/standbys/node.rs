@@ -90,8 +90,7 @@ impl StandbyNode for Node<'_> {
     async fn clone_copies(&mut self, wants_new_timeline: bool) -> Result<StandbyState, Fault> {
         // The state of a daemon that has just started may await clones that were made long ago. They
         // would then get the data of the refreshes since.
-        let index = self.volumes.cluster.read_index().await?;
-        self.volumes.until(|state| state.applied_index >= index).await;
+        self.volumes.catch_up().await?;
         self.state = self.volumes.state();
         self.copies().await?.clone_with(wants_new_timeline).await
     }

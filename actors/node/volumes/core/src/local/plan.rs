@@ -158,8 +158,7 @@ impl LocalPlanner {
         let mut requests = Vec::new();
         for name in state.deployments.keys() {
             let Some(at) = state.local_backup_requested_at(name, me) else { continue };
-            let incarnation = state.incarnation_of(name).unwrap_or_default();
-            let key = RepositoryKey { deployment: name.clone(), incarnation, node: me.clone() };
+            let key = present_repository(state, name, me);
             let attempted_at = store.records.get(&key).map(|own| own.repository.attempted_at);
             let last = attempted_at.max(self.begun_at.get(&key).copied());
             if last < Some(at) && LocalSubject::find(state, me, name).is_some() {
@@ -202,12 +201,15 @@ fn pending_deploys(state: &State, me: &NodeId, store: &LocalStore) -> Vec<LocalW
     let mut deploys = Vec::new();
     for (name, code) in state.pending_deploy_backups(me) {
         if !store.outcomes.contains_key(&(name.clone(), code.request)) {
-            let incarnation = state.incarnation_of(name).unwrap_or_default();
-            let key = RepositoryKey { deployment: name.clone(), incarnation, node: me.clone() };
-            deploys.push(LocalWork::Deploy(key, code.request));
+            deploys.push(LocalWork::Deploy(present_repository(state, name, me), code.request));
         }
     }
     deploys
+}
+
+fn present_repository(state: &State, name: &DeploymentName, me: &NodeId) -> RepositoryKey {
+    let incarnation = state.incarnation_of(name).unwrap_or_default();
+    RepositoryKey { deployment: name.clone(), incarnation, node: me.clone() }
 }
 
 fn plan_deploys(
