@@ -198,7 +198,7 @@ impl State {
     }
 
     /// Returns the kept revisions of a deployment, oldest first.
-    pub(crate) fn revisions_of<'a>(
+    pub fn revisions_of<'a>(
         &'a self,
         name: &DeploymentName,
     ) -> impl DoubleEndedIterator<Item = &'a RevisionRecord> + use<'a> {

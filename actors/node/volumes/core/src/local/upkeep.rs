@@ -6,7 +6,7 @@ use super::budget::Disk;
 use super::store::{LocalRecord, LocalStore};
 use jaco_model::local_backup::{LOCAL_KEPT, LocalBackup, RepositoryKey};
 use jaco_model::retired_deployment::RetiredPhase;
-use jaco_model::{Millis, Revision, WallMs};
+use jaco_model::{Millis, WallMs};
 use jaco_queries::{is_local_backup_read, needed_local_backups};
 use jaco_state::State;
 
@@ -170,9 +170,7 @@ fn unexpired(state: &State, record: &LocalRecord, clock: ExpiryClock) -> Vec<Loc
 
 /// Returns true if the state has the result of a request.
 fn has_request(state: &State, key: &RepositoryKey, request: u64) -> bool {
-    let name = &key.deployment;
-    let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
-    let mut codes = state.revisions.range(all).filter_map(|(_, own)| own.new_code.as_ref());
+    let mut codes = state.revisions_of(&key.deployment).filter_map(|own| own.new_code.as_ref());
     codes.any(|code| code.request == request && !code.awaits_backups())
 }
 
