@@ -2,6 +2,9 @@
 //!
 //! Blocks are compared with the copy while it is in the page cache, which is faster than hashing.
 //! Otherwise they are compared by their hashes, which is faster than reading the disk.
+//!
+//! Zeros are read, but not hashed. A preallocated file, such as the WAL of etcd, has
+//! little else. ADR 0110 says why its unwritten part is not skipped like a hole.
 
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
@@ -19,6 +22,12 @@ const SEGMENT_BYTES: usize = 1024 * BLOCK_BYTES;
 
 /// 128 bits of keyed BLAKE3. The key is random, so the service cannot choose colliding blocks.
 type Hash = [u8; 16];
+
+/// Stands for a block of zeros, of any length.
+const ZEROS: Hash = [0; 16];
+
+/// Stands for a block whose contents are not known, so that the next update writes it.
+const UNKNOWN: Hash = [0xff; 16];
 
 /// The hashes of the blocks that a copy has.
 #[derive(Debug, Default)]
@@ -46,17 +55,20 @@ pub(super) enum UpdateError {
 #[derive(Debug)]
 pub(super) struct Hasher {
     key: [u8; 32],
-    zeros: Hash,
 }
 
 impl Hasher {
     pub(super) fn new(key: [u8; 32]) -> Hasher {
-        Hasher { key, zeros: hash(&key, &[0; BLOCK_BYTES]) }
+        Hasher { key }
     }
-}
 
-fn hash(key: &[u8; 32], block: &[u8]) -> Hash {
-    *blake3::keyed_hash(key, block).as_bytes().first_chunk().expect("it has 32 bytes")
+    fn hash(&self, block: &[u8]) -> Hash {
+        static BLOCK_OF_ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+        if BLOCK_OF_ZEROS.starts_with(block) {
+            return ZEROS;
+        }
+        *blake3::keyed_hash(&self.key, block).as_bytes().first_chunk().expect("it has 32 bytes")
+    }
 }
 
 impl Blocks {
@@ -70,7 +82,7 @@ impl Blocks {
         {
             hashes.truncate((common % SEGMENT_BYTES).div_ceil(BLOCK_BYTES));
             if let Some(cut) = hashes.get_mut(common % SEGMENT_BYTES / BLOCK_BYTES) {
-                *cut = Hash::default();
+                *cut = UNKNOWN;
             }
         }
         self.size = size;
@@ -102,14 +114,14 @@ impl Segment<'_> {
         if has_holes && self.hashes.is_empty() && is_hole(file, offset, left(offset)) {
             return Ok(());
         }
-        self.hashes.resize(left(offset).div_ceil(BLOCK_BYTES), hasher.zeros);
+        self.hashes.resize(left(offset).div_ceil(BLOCK_BYTES), ZEROS);
         let mut buffer = vec![0; left(offset).min(BLOCKS_PER_READ * BLOCK_BYTES)];
         let mut copied = buffer.clone();
         let mut may_be_cached = true;
         for hashes in self.hashes.chunks_mut(BLOCKS_PER_READ) {
             buffer.truncate(left(offset));
             copied.truncate(left(offset));
-            let has_zeros = hashes.iter().all(|hash| *hash == hasher.zeros);
+            let has_zeros = hashes.iter().all(|hash| *hash == ZEROS);
             if has_holes && has_zeros && is_hole(file, offset, buffer.len()) {
                 offset += buffer.len() as u64;
                 continue;
@@ -143,7 +155,7 @@ fn update_block(
     stored: &mut Hash,
     hasher: &Hasher,
 ) -> io::Result<()> {
-    let new = hash(&hasher.key, block);
+    let new = hasher.hash(block);
     if new != *stored {
         copy.write_all_at(block, offset)?;
         *stored = new;
@@ -167,6 +179,7 @@ fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustix::fs::{FallocateFlags, fallocate};
 
     struct Pair {
         file: File,
@@ -240,6 +253,30 @@ mod tests {
             assert!(pair.update_copy(size as u64) == expected, "{at}");
             assert_eq!(Vec::from_iter(pair.blocks.segments.iter().map(Vec::len)), hashed);
         }
+    }
+
+    #[test]
+    fn the_zeros_of_a_preallocated_file_are_not_hashed_and_a_later_write_is_found() {
+        let mut pair = Pair::new();
+        let size = 8 * BLOCK_BYTES + 100;
+        fallocate(&pair.file, FallocateFlags::empty(), 0, size as u64).unwrap();
+        let mut expected = vec![0; size];
+        let writes =
+            [(0, 1, 1), (6 * BLOCK_BYTES - 1, 1, 2), (size - 1, 1, 3), (size - 1, 0, 2), (0, 0, 1)];
+        for (at, byte, n_hashed) in writes {
+            pair.file.write_all_at(&[byte], at as u64).unwrap();
+            expected[at] = byte;
+            assert!(pair.update_copy(size as u64) == expected, "{byte} at {at}");
+            let hashed = pair.blocks.segments[0].iter().filter(|hash| **hash != ZEROS);
+            assert_eq!(hashed.count(), n_hashed, "{byte} at {at}");
+        }
+    }
+
+    #[test]
+    fn zeros_replace_the_rest_of_a_block_that_was_cut() {
+        let mut pair = Pair::new();
+        pair.update(&vec![1; BLOCK_BYTES]);
+        assert_eq!(pair.update(&[0; 10]), [0; 10]);
     }
 
     #[test]
