@@ -1,16 +1,14 @@
 //! Inserts rows into a real PostgreSQL wherever it runs, and checks that none is lost.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::ledger::Writer;
-use jaco_lab::{Host, output, until_true};
+use jaco_lab::{Host, until_true};
 
 use crate::pause::pause;
 use crate::repeat_during;
-use crate::run::Run;
 
 /// Timeout for a server to start, recover and accept rows.
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -68,29 +66,24 @@ impl Inserts {
     }
 
     /// Sends a statement to the server if one runs, whatever becomes of it.
-    pub fn attempt(&self, statement: &str) -> Result<()> {
-        match self.psql() {
-            Some(mut psql) => Run::of(psql.args(["--command", statement])).map(drop),
-            None => Ok(()),
-        }
+    pub fn attempt(&self, statement: &str) {
+        let _ = self.query(statement);
     }
 
     fn verify(&self) -> Result<usize> {
         let acknowledged = self.writer.commits();
-        let mut psql = self.psql().context("no server runs")?;
-        let rows = output(psql.args(["--command", "SELECT n FROM entries"]))?;
+        let rows = self.query("SELECT n FROM entries")?;
         let rows = rows.lines().map(str::parse).collect::<Result<BTreeSet<u64>, _>>()?;
         let lost = acknowledged.iter().filter(|commit| !rows.contains(&commit.number)).count();
         ensure!(lost == 0, "{lost} of {} acknowledged rows are lost", acknowledged.len());
         Ok(acknowledged.len())
     }
 
-    fn psql(&self) -> Option<Command> {
-        let (host, id) =
-            self.hosts.iter().find_map(|host| Some((host, servers_on(host).pop()?)))?;
-        let mut psql = host.docker(["exec", "--interactive", &id, "psql", "--username=postgres"]);
-        psql.args(["--quiet", "--tuples-only", "--no-align", "--set=ON_ERROR_STOP=1"]);
-        Some(psql)
+    fn query(&self, statement: &str) -> Result<String> {
+        let server = self.hosts.iter().find_map(|host| Some((host, servers_on(host).pop()?)));
+        let (host, id) = server.context("no server runs")?;
+        let psql = ["psql", "--username=postgres", "-qtA", "--command", statement];
+        host.exec_between_pauses(&id, &psql)
     }
 }
 

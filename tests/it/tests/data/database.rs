@@ -130,7 +130,7 @@ fn postgresql_returns_after_a_full_disk_and_a_prune() -> Result<()> {
             disk.fill()?;
             until_true("the crash", TIMEOUT, || {
                 // A server that cannot create the next file of its log panics.
-                inserts.attempt("SELECT pg_switch_wal()")?;
+                inserts.attempt("SELECT pg_switch_wal()");
                 let state = home.engine().inspect(&container)?["State"].take();
                 Ok(state["Running"] == false)
             })?;
