@@ -165,6 +165,7 @@ pub(super) static AREAS: [Area; 30] = [
         labs: &[
             "moved_data_returns_from_the_backup_on_its_old_host",
             "an_undo_on_two_hosts_outlasts_killed_daemons",
+            "an_undo_finds_a_build_after_prunes",
             "django_is_brought_back_with_its_data_on_two_of_three_hosts",
         ],
     },

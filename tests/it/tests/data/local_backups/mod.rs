@@ -1,5 +1,6 @@
 //! Local backups, and the deploys and deletions that can be taken back without a setting.
 
+mod builds;
 mod deletion;
 mod deploy;
 mod elections;
