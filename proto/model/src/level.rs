@@ -83,6 +83,9 @@ pub const LOCAL_BACKUPS: u32 = 10;
 /// A deletion with volumes can be taken back, unless it purges. Enables [`crate::retired_deployment`].
 pub const RETIRED_DEPLOYMENTS: u32 = 10;
 
+/// The last ready replica of a service serves after its retirement, until its node has quiesced the proxies.
+pub const QUIESCED_STOPS: u32 = 10;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 7] = [
     ((0, 1, 0), 1),

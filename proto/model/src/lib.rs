@@ -33,6 +33,7 @@ pub mod new_code;
 pub mod pem_bundle;
 pub mod private_network;
 pub mod prose;
+pub mod request_hold;
 pub mod retired_deployment;
 pub mod spec;
 pub mod suggest;

@@ -73,6 +73,10 @@ pub use traffic::entry_plan::{
 };
 pub use traffic::freed_ports::freed_ports;
 pub use traffic::maintenance::{maintenance_notice, maintenance_warnings};
+pub use traffic::planned_stops::{
+    affected_services, awaited_services, delays_connections, is_away, services_to_quiesce,
+    takes_requests,
+};
 pub use traffic::preference::{Preference, preference_of};
 pub use traffic::reachability::{ReachProbe, reach_proof};
 pub use traffic::rollback_access::{kept_access_warnings, rollback_guard_warnings};

@@ -9,6 +9,7 @@ pub(crate) mod entry_plan;
 pub(crate) mod freed_ports;
 pub(crate) mod lost_guards;
 pub(crate) mod maintenance;
+pub(crate) mod planned_stops;
 pub(crate) mod preference;
 pub(crate) mod reachability;
 pub(crate) mod rollback_access;
