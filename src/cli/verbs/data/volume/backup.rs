@@ -3,7 +3,7 @@
 use super::failures::for_each;
 use super::group::{Group, Subject, await_success, cancel_each, is_failed_hook};
 use crate::connect::client::Client;
-use crate::output::{Table, frequent_backups, notice, short_id, show};
+use crate::output::{Table, frequent_backups, notice, print, short_id, show};
 use crate::verbs::deploy::apply::print_warning;
 use crate::verbs::observe::stats::size;
 use crate::wait::operations;
@@ -18,6 +18,8 @@ use jaco_endpoints::{
     ListVolumeBackups,
 };
 use jaco_model::ErrorCode;
+use jaco_model::local_backup::LOCAL_TARGET;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// back up the volumes of a service now
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -145,31 +147,45 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcom
         let groups =
             if target.is_some() { subject.into_groups() } else { subject.into_backed_up(globals) };
         let is_one_of_several = groups.len() > 1;
-        for_each(globals, groups, |group| {
-            list_group(globals, client, verb, group, is_one_of_several)
-        })
+        // A local backup has the data of several groups, so their lists share one table.
+        let joins_local = is_one_of_several && globals.output == Format::Table;
+        let mut local_lists = Vec::new();
+        let outcome = for_each(globals, groups, |group| {
+            let view = fetch(client, verb, group)?;
+            if joins_local && view.target == LOCAL_TARGET && !is_empty(&view) {
+                local_lists.push(view.clone());
+            } else {
+                show_list(globals, &view, is_one_of_several);
+            }
+            report_findings(globals, verb, &view)
+        });
+        if !local_lists.is_empty() {
+            print(&joint_table(globals, &local_lists));
+        }
+        outcome
     })
 }
 
-fn list_group(
-    globals: &Globals,
-    client: &Client,
-    verb: &Backups,
-    Group { deployment, service, replica }: Group,
-    is_one_of_several: bool,
-) -> Outcome {
+fn fetch(client: &Client, verb: &Backups, group: Group) -> Result<VolumeBackupsView, Failure> {
+    let Group { deployment, service, replica } = group;
     let query = BackupsQuery { service, replica, target: verb.target.clone() };
-    let view = if verb.check {
-        client.call(CheckVolumeBackups { name: deployment, body: query })?
+    if verb.check {
+        client.call(CheckVolumeBackups { name: deployment, body: query })
     } else {
-        client.call(ListVolumeBackups { name: deployment, query })?
-    };
-    let is_empty = view.backups.is_empty() && view.ranges.is_empty();
-    show(globals, &view, || {
-        if is_empty {
+        client.call(ListVolumeBackups { name: deployment, query })
+    }
+}
+
+fn is_empty(view: &VolumeBackupsView) -> bool {
+    view.backups.is_empty() && view.ranges.is_empty()
+}
+
+fn show_list(globals: &Globals, view: &VolumeBackupsView, is_one_of_several: bool) {
+    show(globals, view, || {
+        if is_empty(view) {
             notice(globals, &format!("{} has no backup of {}", view.target, view.group));
         }
-        let backups = table(globals, &view, is_one_of_several);
+        let backups = table(globals, view, is_one_of_several);
         if view.ranges.is_empty() {
             return backups;
         }
@@ -179,8 +195,12 @@ fn list_group(
     if let Some(time) = &view.last_local_backup
         && globals.output == Format::Table
     {
-        notice(globals, &local_hint(&view, time));
+        notice(globals, &local_hint(view, time));
     }
+}
+
+/// Prints the warnings of a list, and fails if `--check` has found damage.
+fn report_findings(globals: &Globals, verb: &Backups, view: &VolumeBackupsView) -> Outcome {
     let (mut damage, warnings): (Vec<_>, Vec<_>) = view
         .warnings
         .iter()
@@ -190,7 +210,7 @@ fn list_group(
     if let Some(fault) = last_damage {
         return Err(fault.clone().into());
     }
-    if verb.check && !is_empty {
+    if verb.check && !is_empty(view) {
         notice(
             globals,
             &format!("All data of {} in {} was read, and is sound", view.group, view.target),
@@ -205,6 +225,25 @@ fn local_hint(view: &VolumeBackupsView, time: &str) -> String {
     let mut times = view.backups.iter().map(|backup| &backup.time).chain(ends);
     let which = if times.all(|own| own.as_str() < time) { "a later one" } else { "the last" };
     format!("--target @local lists the local backups of {}, with {which} of {time}", view.group)
+}
+
+/// Lists each local backup once, with the groups whose data it has.
+fn joint_table(globals: &Globals, lists: &[VolumeBackupsView]) -> String {
+    let mut rows = BTreeMap::new();
+    for list in lists {
+        for backup in &list.backups {
+            // Backups of unchanged files have one id.
+            let key = (&backup.time, &backup.host, &backup.id);
+            let (_, groups) = rows.entry(key).or_insert((backup, BTreeSet::new()));
+            groups.insert(list.group.as_str());
+        }
+    }
+    let mut joint = VolumeBackupsView::default();
+    for (backup, groups) in rows.into_values() {
+        let from = Some(Vec::from_iter(groups).join(", "));
+        joint.backups.push(VolumeBackupView { from, ..backup.clone() });
+    }
+    table(globals, &joint, false)
 }
 
 fn table(globals: &Globals, view: &VolumeBackupsView, is_one_of_several: bool) -> String {
@@ -252,5 +291,32 @@ mod tests {
         let view = VolumeBackupsView { group: "shop/db".into(), backups, ..Default::default() };
         let text = table(&Globals::plain(), &view, true);
         assert!(text.contains("shop/db  shop/@project"), "{text}");
+    }
+
+    #[test]
+    fn a_local_backup_of_several_groups_has_one_row() {
+        let list = |group: &str, host: &str, times: &[&str]| {
+            let backup = |time: &&str| VolumeBackupView {
+                id: "unchanged".into(),
+                time: (*time).to_owned(),
+                host: Some(host.into()),
+                ..Default::default()
+            };
+            let backups = times.iter().map(backup).collect();
+            VolumeBackupsView { group: group.into(), backups, ..Default::default() }
+        };
+        let lists = [
+            list("shop/db", "node-1", &["02:00"]),
+            list("shop/files", "node-1", &["01:00", "02:00"]),
+            list("shop/mail", "node-2", &["02:00"]),
+        ];
+        let text = joint_table(&Globals::plain(), &lists);
+        let rows = Vec::from_iter(text.lines().skip(1));
+        let expected =
+            [("01:00", "shop/files"), ("02:00", "shop/db, shop/files"), ("02:00", "shop/mail")];
+        assert_eq!(rows.len(), expected.len(), "{text}");
+        for (row, (time, groups)) in rows.into_iter().zip(expected) {
+            assert!(row.contains(time) && row.contains(&format!("  {groups}  ")), "{text}");
+        }
     }
 }

@@ -51,6 +51,8 @@ fn a_backup_is_read_and_restored(c: &Cluster) -> Result<String> {
         ensure!(listed["target"] == "@local" && backup["id"] == id, "{listed:#}");
         ensure!(backup["host"] == node.name() && backup["cause"] == "requested", "{listed:#}");
     }
+    let table = node.jaco(&["volume", "backups", "shop/"])?.exits(0)?.stdout;
+    ensure!(table.lines().count() == 2 && table.contains("shop/db, shop/files"), "{table}");
 
     backup_has_rows(node, &id, "saved")?;
     let run = node.jaco(&["run", "-T", "--at", &id, "--entrypoint", CAT, DB, "/data/rows"])?;
