@@ -245,6 +245,11 @@ impl Client {
         self.session.cluster.take().map_or_else(|| self.call_once(GetCluster {}), Ok)
     }
 
+    /// Returns true if the cluster has reached a feature level.
+    pub(crate) fn has_level(&self, level: u32) -> Result<bool, Failure> {
+        Ok(self.recent_cluster()?.features.is_some_and(|features| features.level >= level))
+    }
+
     /// Makes many calls on one connection without waiting for each reply (HTTP pipelining). Only the
     /// first is retried. `calls` may block, and is read as fast as the connection accepts data.
     pub(crate) fn pipeline<E: Endpoint<Reply: Whole>>(

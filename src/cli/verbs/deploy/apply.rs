@@ -168,7 +168,7 @@ fn preview(
 ) -> Outcome {
     if verb.restore_from.as_deref().is_some_and(|source| !is_local_source(source)) {
         let message =
-            "--dry-run does not preview --restore-from; `jaco volume backups` lists backups";
+            "--dry-run previews no restore from a target; `jaco volume backups` lists backups";
         return Err(Failure::usage(message));
     }
     let checked = load_valid(globals, &verb.input_flags(globals, verb.path.as_ref()))?;
@@ -252,15 +252,13 @@ pub(crate) fn for_cluster(client: &Client, wanted: ResolveImage) -> Result<Resol
     if wanted != ResolveImage::Newest {
         return Ok(wanted);
     }
-    let features = client.recent_cluster()?.features;
-    let keeps_images = features.is_some_and(|features| features.level >= level::KEPT_IMAGES);
+    let keeps_images = client.has_level(level::KEPT_IMAGES)?;
     Ok(if keeps_images { wanted } else { ResolveImage::Always })
 }
 
 /// Returns false for a cluster that takes no backup before new code. Its daemons may reject `no_backup`.
 fn has_local_backups(client: &Client) -> Result<bool, Failure> {
-    let features = client.recent_cluster()?.features;
-    Ok(features.is_some_and(|features| features.level >= level::LOCAL_BACKUPS))
+    client.has_level(level::LOCAL_BACKUPS)
 }
 
 /// Parses `--resolve-image`, or `--pull`, which overrides it.

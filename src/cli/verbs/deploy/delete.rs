@@ -113,8 +113,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, mut verb: Removal) -> Outc
 /// Returns the options that erase a deployment's data at once. In a cluster that retires nothing yet,
 /// each deletion with volumes does that.
 pub fn purge_query(client: &Client) -> Result<DeleteQuery, Failure> {
-    let features = client.recent_cluster()?.features;
-    let purge = features.is_some_and(|features| features.level >= level::RETIRED_DEPLOYMENTS);
+    let purge = client.has_level(level::RETIRED_DEPLOYMENTS)?;
     Ok(DeleteQuery { volumes: true, purge })
 }
 
