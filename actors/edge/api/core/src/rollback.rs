@@ -128,10 +128,15 @@ fn add_undo(
 ) -> Result<(), Fault> {
     let name = &command.deployment;
     let current = facts.state.current(name).map(|record| record.number);
-    let sender = if requester.rights.deploys(name) { requester } else { &Requester::local() };
+    let sender = trial_sender(requester, name);
     command.expected_revision = command.expected_revision.or(current);
     command.undo = Some(Box::new(way.choice()));
-    facts.try_command(sender, Command::Rollback(command.clone())).map(drop)
+    facts.try_command(&sender, Command::Rollback(command.clone())).map(drop)
+}
+
+/// Returns the sender of a trial command. A caller that may only read still gets a preview.
+fn trial_sender(requester: &Requester, name: &DeploymentName) -> Requester {
+    if requester.rights.deploys(name) { requester.clone() } else { Requester::local() }
 }
 
 /// Returns the revision that `decision` restores, and its effect.
@@ -153,8 +158,8 @@ pub fn plan(
         rollback.to = state.current(deployment).map(|record| record.number);
     }
     let command = Command::Rollback(rollback);
-    let sender = if requester.rights.deploys(deployment) { requester } else { &Requester::local() };
-    let (after, reply) = facts.try_command(sender, command.clone())?;
+    let sender = trial_sender(requester, deployment);
+    let (after, reply) = facts.try_command(&sender, command.clone())?;
     let Reply::Revised { restored: Some(number), .. } = reply else { return Err(no_revision()) };
     let record = state.revision(deployment, number).ok_or_else(no_revision)?;
     // Its secrets may have been rotated since.

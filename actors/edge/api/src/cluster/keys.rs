@@ -1,12 +1,13 @@
 //! `POST /v1/cluster/keys/reset`: gives up the content that no member can decrypt any more.
 
+use crate::data::volume_backups;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use jaco_endpoints::ResetKeys;
 use jaco_endpoints::view::ResetKeysView;
 use jaco_model::WallMs;
-use jaco_model::command::{Command, ResourceChange};
+use jaco_model::command::{Command, DataChange, ResourceChange};
 use jaco_queries::content_names;
 use std::sync::Arc;
 
@@ -35,8 +36,8 @@ impl Handle for ResetKeys {
                 api.propose_extra(&request, change.into()).await?;
             }
             if state.retired_objects().next().is_some() {
-                let change = Box::new(jaco_model::command::DataChange::RemoveRetiredObjects);
-                api.propose_extra(&request, Command::ChangeData { change }).await?;
+                let command = volume_backups::command(DataChange::RemoveRetiredObjects);
+                api.propose_extra(&request, command).await?;
             }
             if !state.secret_settings.is_empty() {
                 let remove = state.secret_settings.keys().cloned().collect();

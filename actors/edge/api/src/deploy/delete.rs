@@ -18,7 +18,7 @@ use jaco_model::name::is_deployment_name;
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_queries::closed_routes;
 use jaco_reports::nodes_to_clear;
-use jaco_state::{State, UnusedAnonymous, host_of, require_scope};
+use jaco_state::{State, UnusedAnonymous, host_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -67,8 +67,7 @@ impl Handle for PlanDelete {
 /// looked up, so that no error tells what is retired.
 fn admit(request: &RequestContext, query: &DeleteQuery) -> Result<DeleteQuery, Fault> {
     if query.purge {
-        let requester = request.caller.requester();
-        require_scope(&requester.rights, &requester.identity, &TokenScope::Admin)?;
+        request.caller.require(&TokenScope::Admin)?;
     }
     Ok(DeleteQuery { volumes: query.volumes || query.purge, purge: query.purge })
 }

@@ -41,7 +41,7 @@ pub fn status(state: &State, name: &DeploymentName) -> Option<LocalBackupsView> 
         last_backup: last_times.min().map(|time| time.to_string()),
         enabled: !covered.is_empty(),
         hosts: nodes.iter().map(|node| host_of(state, node)).collect(),
-        left_out: views(of_manifest.iter().chain(&ungrouped).chain(of_hosts)),
+        left_out: omission_views(of_manifest.iter().chain(&ungrouped).chain(of_hosts)),
     })
 }
 
@@ -78,7 +78,7 @@ pub fn of_revision(state: &State, record: &RevisionRecord) -> Option<DeployBacku
         state: if is_whole { DeployBackupState::Stored } else { DeployBackupState::Expired },
         time: times.into_iter().min().map(|time| time.to_string()),
         reason: None,
-        left_out: views(omissions),
+        left_out: omission_views(omissions),
     })
 }
 
@@ -139,11 +139,13 @@ fn omissions_at(state: &State, name: &DeploymentName, number: Revision) -> Vec<O
     omissions.retain(|Omission { reason, .. }| {
         !reason.is_harmless() || matches!(reason, OmissionReason::SourceCode(_))
     });
-    views(&omissions)
+    omission_views(&omissions)
 }
 
 /// Lists each omission once, although each replica with data of its own has one.
-fn views<'a>(omissions: impl IntoIterator<Item = &'a Omission>) -> Vec<OmissionView> {
+pub(crate) fn omission_views<'a>(
+    omissions: impl IntoIterator<Item = &'a Omission>,
+) -> Vec<OmissionView> {
     use OmissionReason::{DiskFull, Failed, OverBudget, PauseTooLong, TooMuchNew};
     let mut views = Vec::new();
     for Omission { services, reason } in omissions {

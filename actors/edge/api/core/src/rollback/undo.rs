@@ -4,6 +4,7 @@
 //! Tested by `tests/previews/undo.rs`.
 
 use super::Decision;
+use crate::backups::local_views::omission_views;
 use crate::decision::{Findings, Objections};
 use crate::facts::{ConfigQuery, Facts, LayoutQuery, Need, Pull, Undecided};
 use jaco_endpoints::view::{
@@ -11,7 +12,7 @@ use jaco_endpoints::view::{
 };
 use jaco_model::command::Rollback;
 use jaco_model::entity::{PartKind, RevisionRecord};
-use jaco_model::local_backup::{LOCAL_TARGET, Omission};
+use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::undo::{UndoChoice, UndoSource};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, prose};
@@ -188,14 +189,9 @@ fn view(state: &State, way: &WayBack, restored: &DeploymentSpec) -> PlannedUndo 
             time: returning.time.to_string(),
         }));
     }
-    let staying = way.staying.iter().map(|Omission { services, reason }| OmissionView {
-        services: services.iter().map(ToString::to_string).collect(),
-        reason: reason.to_string(),
-        found_by_host: false,
-    });
     PlannedUndo {
         data,
-        staying: staying.collect(),
+        staying: omission_views(&way.staying),
         stopped: way.locked_services.iter().map(ToString::to_string).collect(),
         rotated_secrets: Vec::from_iter(way.rotated_secrets(state, restored)),
     }
