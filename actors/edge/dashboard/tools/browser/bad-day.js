@@ -1,5 +1,5 @@
-// The browser's part of tests/it/tests/observe/dashboard/bad_day.rs. Each function follows the links
-// from a problem on the overview to its cause.
+// The browser's part of tests/it/tests/observe/dashboard/bad_day.rs. Each function that explains a
+// problem follows the links from the overview to its cause.
 
 import assert from "node:assert/strict";
 import { Screens } from "./screens.js";
@@ -68,6 +68,19 @@ export function explainsALostNode(node) {
     await screens.look("lost-node-view");
     await tab.show("#/deployments/shop/backups", "backups");
     await tab.shows(".recovery", "on the host of the data, and lost with it");
+  });
+}
+
+/** Revision 2 of `blog` has brought new code to its data. */
+export function offersTheUndo() {
+  return screens.each(async (tab) => {
+    await tab.show("#/deployments/blog/history", "history");
+    await tab.shows('tr[data-key="2"]', "Backup before it");
+    const undos = tab.page.locator(".commands li", { hasText: /Undo revision \d+, with its data/ });
+    await undos.filter({ hasText: "Undo revision 2" }).waitFor();
+    const commands = await undos.locator("code").allTextContents();
+    assert.deepEqual(commands, ["jaco rollback blog --restore-data --to 1"]);
+    await screens.look("undo-history");
   });
 }
 

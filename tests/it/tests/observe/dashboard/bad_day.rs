@@ -1,8 +1,10 @@
-//! A failed rollout, a nearly full disk and a lost node, on a desktop and on a phone.
+//! A failed rollout, a nearly full disk, a lost node and a deploy to undo, on a desktop and on a phone.
 //! `actors/edge/dashboard/tools/browser/bad-day.js` looks at the page.
 
+use std::fs;
+
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, probe, with_cluster};
+use jaco_it::{Cluster, Stack, probe, with_cluster};
 use jaco_lab::{Browser, SmallDisk, Ui};
 use serde_json::{Value, json};
 
@@ -24,7 +26,8 @@ fn the_page_explains_a_failed_rollout_a_full_disk_and_a_lost_node() -> Result<()
 
         fail_a_rollout(c, browser).context("a failed rollout")?;
         fill_a_disk(c, browser, &disk).context("a full disk")?;
-        lose_a_node(c, browser).context("a lost node")
+        lose_a_node(c, browser).context("a lost node")?;
+        deploy_new_code(c, browser).context("a deploy to undo")
     })
 }
 
@@ -58,4 +61,20 @@ fn lose_a_node(c: &mut Cluster, browser: &mut Browser) -> Result<()> {
     browser.call("explainsALostNode", json!(["node-3"]))?;
     c.node_mut(2).daemon().start_again()?;
     browser.call("showsNoProblem", json!(["node_lost"])).map(drop)
+}
+
+/// Only an image with another id is new code, so each version has a file of its own.
+fn deploy_new_code(c: &Cluster, browser: &mut Browser) -> Result<()> {
+    for version in ["1", "2"] {
+        let image = format!("blog:{version}");
+        let files =
+            [("probe".to_owned(), fs::read(c.probe())?), ("version".to_owned(), version.into())];
+        c.lab().import_files_everywhere(&files, &image)?;
+        let deploy = json!({ "placement": c.node(0).placement() });
+        let app = probe(json!({ "image": image, "volumes": ["data:/data"], "deploy": deploy }));
+        let compose = json!({ "services": { "app": app }, "volumes": { "data": {} } });
+        let stack = Stack::new("blog", compose)?;
+        c.node(0).ok(&["apply", &stack.path()])?;
+    }
+    browser.call("offersTheUndo", json!([])).map(drop)
 }
