@@ -170,6 +170,8 @@ numbers! {
         MeasureDisk = 60,
         /// Read a repository of the peer's local backups (a stream).
         ServeLocalBackups = 61,
+        /// Have the peer's proxy hold requests before a planned stop, and count the running ones.
+        Quiesce = 62,
     }
 }
 

@@ -1,10 +1,12 @@
-//! The calls that consensus and failure detection need. Other calls are declared beside their handlers.
+//! The calls that consensus and failure detection need, and those whose payload is a type of the model.
+//! Other calls are declared beside their handlers.
 
 use std::time::Duration;
 
 use jaco_liveness_core::Heartbeat;
 use jaco_model::Fault;
 use jaco_model::command::Reply;
+use jaco_model::request_hold::{Quiesce, RunningRequests};
 use jaco_wire::peer::Method;
 use serde::{Deserialize, Serialize};
 
@@ -97,4 +99,11 @@ impl Payload for Removed {
     fn decode(_: Vec<u8>) -> Result<Removed, DecodeError> {
         Ok(Removed)
     }
+}
+
+impl Call for Quiesce {
+    const METHOD: Method = Method::Quiesce;
+    /// Half of `QUIESCE_LASTS`, so that a silent node lets no hold on another node lapse.
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    type Reply = RunningRequests;
 }
