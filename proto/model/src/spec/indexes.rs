@@ -1,8 +1,9 @@
 //! The services and the routes of a spec, with the look-ups that would otherwise search all of them.
 
+use super::uses::UseIndex;
 use super::{Condition, NetworkMode, RouteSpec, ServiceSpec};
 use crate::ServiceName;
-use crate::indexed::Indexed;
+use crate::indexed::{Derived, Indexed};
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::slice;
 
@@ -18,6 +19,8 @@ pub struct ServiceIndex {
     awaited: BTreeSet<ServiceName>,
     namespace_owners: BTreeSet<ServiceName>,
     sidecars: BTreeMap<ServiceName, Vec<ServiceName>>,
+    /// Built on its own, because it parses all variables and few readers need it.
+    uses: Derived<UseIndex>,
 }
 
 impl ServiceIndex {
@@ -53,6 +56,10 @@ impl Services {
     pub fn sidecars_of(&self, name: &ServiceName) -> impl ExactSizeIterator<Item = &ServiceSpec> {
         let sidecars = self.index(ServiceIndex::of).sidecars.get(name);
         sidecars.map_or(&[][..], Vec::as_slice).iter().map(|sidecar| &self[sidecar])
+    }
+
+    pub(super) fn uses(&self) -> &Derived<UseIndex> {
+        &self.index(ServiceIndex::of).uses
     }
 }
 

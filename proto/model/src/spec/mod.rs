@@ -14,6 +14,7 @@ mod forward_auth;
 mod health;
 mod indexes;
 mod job;
+mod named_hosts;
 mod network;
 mod privilege;
 mod project_data;
@@ -22,6 +23,7 @@ mod route_access;
 mod secret;
 mod standby;
 mod storage;
+mod uses;
 
 pub use backup::{BackupSpec, Capture, Dump, Retention};
 pub use container::{
@@ -60,3 +62,4 @@ pub use secret::SecretText;
 pub use standby::{Failover, StandbySpec};
 pub(crate) use storage::is_file_target;
 pub use storage::{BindContent, BoundPath, Mount, MountKind, VolumeSpec, bound_device};
+pub use uses::DNS_ZONE;

@@ -17,4 +17,5 @@ mod route_ports;
 mod schedules;
 mod standbys;
 mod undo;
+mod used_services;
 mod world;
