@@ -15,6 +15,7 @@ pub(crate) use whole::report_misjudged;
 use crate::agent::{Agent, IdleAgent, Mounts};
 use crate::standbys::work;
 use crate::volumes::Volumes;
+use futures_util::future::join_all;
 use jaco_agents::engine_fault;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::data::DataSource;
@@ -155,9 +156,24 @@ pub(crate) async fn start_marker(
     IdleAgent::start(volumes, mounts, &Task::Change(Vec::new())).await.map(Some)
 }
 
-/// Like [`start_marker`], for a copy that will retire data on this node. [`mark`] has one agent for
+/// Starts the agents that mark the copies of a restore or promotion after its switch, all at once. One
+/// that fails to start is started again then.
+pub(crate) async fn start_markers_of_replacements(
+    volumes: &Volumes,
+    engine: &Engine,
+    state: &State,
+    copies: &[&VolumeCopy],
+) -> Vec<IdleAgent> {
+    let mut starts = Vec::new();
+    for copy in copies {
+        starts.push(start_marker_of_replacement(volumes, engine, state, copy));
+    }
+    join_all(starts).await.into_iter().flatten().flatten().collect()
+}
+
+/// Like [`start_marker`], for a copy that may retire data on this node. [`mark`] has one agent for
 /// both, which mounts the old volume first.
-pub(crate) async fn start_marker_of_replacement(
+async fn start_marker_of_replacement(
     volumes: &Volumes,
     engine: &Engine,
     state: &State,

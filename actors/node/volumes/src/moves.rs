@@ -65,7 +65,7 @@ impl Moves {
         })
     }
 
-    /// A restore and a promotion in sync keep their agents here too.
+    /// A restore and a promotion keep their agents here too.
     pub(crate) fn set_markers(&self, id: u64, markers: Vec<IdleAgent>) {
         self.lock().entry(id).or_default().markers = markers;
     }

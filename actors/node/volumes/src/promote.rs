@@ -73,7 +73,10 @@ async fn attempt(volumes: &Volumes, operation: &DataOperation) -> Result<DataRep
         });
     }
     let keys = Vec::from_iter(promoted.iter().map(|copy| &copy.key));
-    work::close_before_promotion(volumes, &keys).await?;
+    let markers = copies::start_markers_of_replacements(volumes, &engine, &state, &promoted);
+    let (closed, markers) = join(work::close_before_promotion(volumes, &keys), markers).await;
+    closed?;
+    volumes.moves.set_markers(operation.id, markers);
     Ok(DataReport::Filled { operation: operation.id, anonymous })
 }
 
@@ -94,17 +97,14 @@ async fn with_fingerprint<T>(
     }
 }
 
-/// Starts the agents that mark the copies after a switch in sync, because the services wait for
-/// those marks. One that fails to start is started again then.
+/// Starts the agents that mark the copies of a standby after the switch, because the services wait
+/// for those marks. One that fails to start is started again then.
 async fn start_markers(
     volumes: &Volumes,
     engine: &Engine,
     operation: &DataOperation,
     promoted: &[&VolumeCopy],
 ) {
-    if volumes.state().record_of_promotion(operation).is_none() {
-        return;
-    }
     let starts = promoted.iter().map(|copy| copies::start_marker(volumes, engine, copy));
     let started = join_all(Vec::from_iter(starts)).await;
     volumes.moves.set_markers(operation.id, started.into_iter().flatten().flatten().collect());

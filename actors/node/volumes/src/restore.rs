@@ -6,7 +6,7 @@
 mod overwrite;
 mod pgdata;
 
-use crate::agent::{Agent, IdleAgent, Mounts};
+use crate::agent::{Agent, Mounts};
 use crate::copies::{self, filling, recorded_copy, replaced_anonymous};
 use crate::parts::subpath_of;
 use crate::purpose::Purpose;
@@ -14,7 +14,7 @@ use crate::volumes::{Volumes, id_shift};
 use futures_util::future::join;
 use jaco_model::Fault;
 use jaco_model::command::DataReport;
-use jaco_model::entity::{DataOperation, DataPhase, Part, RestoreWork, VolumeCopy};
+use jaco_model::entity::{DataOperation, DataPhase, Part, RestoreWork};
 use jaco_runtime::Engine;
 use jaco_state::State;
 use jaco_targets::Patience;
@@ -77,27 +77,11 @@ async fn fill(
     let task =
         RestoreTask { repository, backup, replay: work.replay.clone(), marks, places, id_shifts };
     let agent = Agent::start(volumes, mounts, Task::Restore(task)).await?;
-    let markers = start_markers(volumes, &engine, &state, &copies);
+    let markers = copies::start_markers_of_replacements(volumes, &engine, &state, &copies);
     let (filled, markers) = join(agent.read_promptly(&*store), markers).await;
     filled?;
     volumes.moves.set_markers(operation.id, markers);
     replaced_anonymous(&engine, &copies).await
-}
-
-/// Starts the agents that mark the copies after the switch, because the services wait for those
-/// marks. One that fails to start is started again then.
-async fn start_markers(
-    volumes: &Volumes,
-    engine: &Engine,
-    state: &State,
-    copies: &[&VolumeCopy],
-) -> Vec<IdleAgent> {
-    let mut markers = Vec::new();
-    for copy in copies {
-        let started = copies::start_marker_of_replacement(volumes, engine, state, copy).await;
-        markers.extend(started.ok().flatten());
-    }
-    markers
 }
 
 async fn id_shifts(

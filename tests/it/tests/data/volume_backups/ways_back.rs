@@ -4,6 +4,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
+use jaco_it::data::moves;
 use jaco_it::{Cluster, Runbook, jaco_binary, with_cluster};
 use jaco_lab::{until, until_true};
 
@@ -46,6 +47,36 @@ fn a_restored_volume_is_named_for_compose_and_undone_after_a_rename() -> Result<
         shop.run("jaco exec db sh -c 'echo newest > value' && jaco volume restore store/ --yes")?;
         shop.run("jaco promote store/ --copy 1 --yes")?;
         shop.prints("jaco exec db cat value", "newest")
+    })
+}
+
+#[test]
+fn the_agent_that_marks_a_promoted_copy_starts_before_the_services_stop() -> Result<()> {
+    with_cluster("marker-ahead", 1, 1, |c| {
+        let mut shop = open_shop(c)?;
+        // The shell ignores its stop signal, which keeps the promotion in `stopping`.
+        shop.apply(&PROJECT.replace("stop_grace_period: 1s", "stop_grace_period: 8s"))?;
+        shop.run("jaco volume backup shop/ && jaco volume restore shop/ --yes")?;
+        let node = shop.cluster.node(0);
+        let markers = || {
+            let mut agents = moves::agents(node.host());
+            agents.retain(|agent| agent.mounts("/volumes/jaco_shop_data.c1 "));
+            agents
+        };
+        until_true("the end of the restore's agents", TIMEOUT, || Ok(markers().is_empty()))?;
+
+        let begun = node.ok(&["--yes", "promote", "shop/", "--copy", "0", "--detach"])?;
+        let id = begun["id"].as_u64().context("no id")?;
+        moves::await_phase(node, id, "stopping")?;
+        let marker = markers().pop().context("no agent waits to mark the copies")?;
+        // The switch waits for this very agent, and so has started no other.
+        marker.pause();
+        moves::await_phase(node, id, "switched")?;
+        ensure!(markers().len() == 1, "a second agent marks the copies");
+        marker.resume();
+        let ended = moves::await_end(node, id)?;
+        ensure!(ended["phase"] == "succeeded", "{ended:#}");
+        Ok(())
     })
 }
 
