@@ -1,9 +1,14 @@
-//! HTTP, TCP and gRPC health probes. They run on the node and need no tool in the image.
+//! Health probes. All but a command run on the node, and need no tool in the image.
 
+mod command;
 mod failure;
 mod grpc;
 mod http;
+mod postgres;
 mod tls;
+
+pub(crate) use command::probe_by_command;
+pub(crate) use postgres::ping_postgres;
 
 use failure::Failure;
 use jaco_model::Millis;
@@ -13,7 +18,7 @@ use tokio::net::TcpStream;
 
 /// Runs one network probe.
 ///
-/// `exec` probes need the engine and are run by the driver.
+/// `exec` probes need the engine, and are run by [`probe_by_command`].
 pub(crate) async fn probe(
     address: &str,
     check: &ProbeCheck,

@@ -1,5 +1,6 @@
 //! Readiness and liveness of a running container, from Docker's healthcheck and native probes.
 
+use super::early_check::{EARLY_INTERVAL, EarlyCheck};
 use super::probe::{Pace, ProbeState, Purpose, Target};
 use crate::operations::Operations;
 use crate::{ContainerFacts, Health};
@@ -11,9 +12,6 @@ use std::time::Duration;
 /// Docker's healthcheck defaults.
 const DOCKER_INTERVAL: Millis = Millis::secs(30);
 const DOCKER_RETRIES: u32 = 3;
-
-/// The time between the early runs of a healthcheck, once its container listens.
-const EARLY_INTERVAL: Millis = Millis::secs(1);
 
 /// Time for which a paused container with checks stays in service. Its connections queue meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -39,19 +37,6 @@ pub(in crate::task) struct Checks {
     hold: Hold,
     /// The end of the last hold.
     released_at: Option<Mono>,
-}
-
-/// The runs of a slow healthcheck ahead of the engine, which end when it passes once.
-#[derive(Debug, Default)]
-enum EarlyCheck {
-    #[default]
-    None,
-    /// At the engine's pace, because a hold has reset the engine's timer.
-    Substitute(Box<ProbeState>),
-    /// Each second, because the container listens.
-    Running(Box<ProbeState>),
-    /// The healthcheck has passed, although the engine has not reported that yet.
-    Passed,
 }
 
 /// The effect of a hold for a backup on Docker's healthcheck.
@@ -90,26 +75,6 @@ pub(in crate::task) enum HealthStatus {
     Unhealthy,
 }
 
-impl EarlyCheck {
-    fn probe(&self) -> Option<&ProbeState> {
-        match self {
-            EarlyCheck::Substitute(probe) | EarlyCheck::Running(probe) => Some(probe),
-            EarlyCheck::None | EarlyCheck::Passed => None,
-        }
-    }
-
-    fn probe_mut(&mut self) -> Option<&mut ProbeState> {
-        match self {
-            EarlyCheck::Substitute(probe) | EarlyCheck::Running(probe) => Some(probe),
-            EarlyCheck::None | EarlyCheck::Passed => None,
-        }
-    }
-
-    fn has_passed(&self) -> bool {
-        matches!(self, EarlyCheck::Passed)
-    }
-}
-
 /// The inputs.
 impl Checks {
     pub(super) fn start(service: &ServiceSpec, started: Mono, was_healthy: Option<bool>) -> Checks {
@@ -143,10 +108,7 @@ impl Checks {
         if let Some(healthcheck) = self.pending_healthcheck()
             && matches!(self.early, EarlyCheck::None | EarlyCheck::Substitute(_))
         {
-            let frequent =
-                Probe { interval: EARLY_INTERVAL, start_interval: EARLY_INTERVAL, ..healthcheck };
-            let probe = ProbeState::new(frequent, Purpose::Readiness, now, None);
-            self.early = EarlyCheck::Running(Box::new(probe));
+            self.early = EarlyCheck::running(healthcheck, now);
         }
     }
 
@@ -185,18 +147,17 @@ impl Checks {
     }
 
     /// Records a probe result. Returns false if `op` is not one of these probes.
-    pub(super) fn probed(&mut self, op: OpId, result: Result<(), String>) -> bool {
-        if result.is_ok() && self.early.probe().is_some_and(|probe| probe.awaits(op)) {
-            self.early = EarlyCheck::Passed;
-            return true;
-        }
+    pub(super) fn probed(&mut self, op: OpId, result: Result<(), String>, now: Mono) -> bool {
         let is_excused = matches!(self.pause, Pause::Tolerated(_) | Pause::TooLong);
+        let is_early = self.early.probe().is_some_and(|probe| probe.awaits(op));
         let Some(probe) = self.all_probes_mut().find(|probe| probe.awaits(op)) else {
             return false;
         };
         match result {
+            Ok(()) if is_early => self.early = EarlyCheck::Passed,
             Ok(()) => probe.passed(),
             Err(_) if is_excused => probe.discard(),
+            Err(error) if is_early => self.early.failed(error, now),
             Err(error) => probe.failed(error),
         }
         true

@@ -1,9 +1,11 @@
 //! [`HealthMonitor`]: the checks, the open ports and the inspections of an instance's process.
 
 mod checks;
+mod early_check;
 mod failing_check;
 mod port_readiness;
 mod port_trials;
+mod postgres_start;
 mod probe;
 mod route_gate;
 
@@ -22,6 +24,7 @@ use jaco_model::{Fault, Millis, WallMs};
 use jaco_queries::may_listen_later;
 use port_readiness::PortWatch;
 use port_trials::PortTrials;
+use postgres_start::PostgresStart;
 use probe::Target;
 use std::collections::BTreeSet;
 
@@ -36,6 +39,7 @@ const LATE_PORT_LIMIT: Millis = Millis::secs(300);
 pub(super) struct HealthMonitor {
     checks: Checks,
     ports: PortWatch,
+    postgres: PostgresStart,
     routes: PortTrials,
     inspections: Inspections,
     after_hold: Inspections,
@@ -59,6 +63,7 @@ impl HealthMonitor {
     pub(super) fn restart(&mut self, service: &ServiceSpec, now: Mono, was_healthy: Option<bool>) {
         self.checks = Checks::start(service, now, was_healthy);
         self.ports = PortWatch::start(now);
+        self.postgres = PostgresStart::start(service, now);
         let found = if was_healthy.is_some() { self.routes.found().cloned() } else { None };
         self.routes = PortTrials::start(now, found);
         self.inspections = Inspections::default();
@@ -79,6 +84,11 @@ impl HealthMonitor {
         self.checks.run_probes(cx.now.mono, pace, target, cx.ops);
         if self.checks.needs_ports() {
             self.ports.poll(cx.now.mono, target, cx.ops);
+        }
+        if matches!(pace, Pace::Starting) && self.checks.verdict() == HealthStatus::Unchecked {
+            self.postgres.poll(cx.now.mono, target, cx.ops);
+        } else {
+            self.postgres.end();
         }
         if self.after_hold.is_due_after_hold(&self.checks, cx.now.mono) {
             self.after_hold.sent(cx.ops.inspect(assignment.id(), id));
@@ -152,7 +162,8 @@ impl HealthMonitor {
 
     pub(super) fn probed(&mut self, op: OpId, result: Result<(), String>, now: Now) {
         let has_passed = result.is_ok();
-        if self.checks.probed(op, result) && has_passed {
+        self.postgres.answered(op, has_passed, now.mono);
+        if self.checks.probed(op, result, now.mono) && has_passed {
             self.mark_passed(now);
         }
     }
@@ -165,7 +176,13 @@ impl HealthMonitor {
         assignment: &Assignment,
         cx: &Context<'_>,
     ) {
-        let Some(open) = self.ports.listed(op, open, assignment, cx) else { return };
+        if !self.ports.awaits(op) {
+            return;
+        }
+        if let Some(open) = &open {
+            self.postgres.ports_listed(open, cx.now.mono);
+        }
+        let Some(open) = self.ports.listed(open, assignment, cx) else { return };
         self.listening = open.iter().copied().take(REPORTED_PORTS_MAX).collect();
         if !open.is_empty() {
             self.checks.begin_early_check(cx.now.mono);
@@ -223,7 +240,9 @@ impl HealthMonitor {
     fn has_started(&self, assignment: &Assignment, cx: &Context<'_>) -> bool {
         match self.checks.verdict() {
             HealthStatus::Healthy => true,
-            HealthStatus::Unchecked => self.ports.seems_ready(assignment, cx),
+            HealthStatus::Unchecked => {
+                self.ports.seems_ready(assignment, cx) && !self.postgres.is_starting()
+            }
             HealthStatus::Undecided | HealthStatus::Unhealthy => false,
         }
     }
@@ -236,6 +255,7 @@ impl HealthMonitor {
         [
             self.checks.deadline(),
             poll,
+            self.postgres.deadline(),
             inspection,
             self.after_hold.deadline(),
             self.routes.deadline(),

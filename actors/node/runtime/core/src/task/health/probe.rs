@@ -96,6 +96,11 @@ impl ProbeState {
         }));
     }
 
+    /// Makes the next run due at `latest`, unless it is due earlier.
+    pub(super) fn run_by(&mut self, latest: Mono) {
+        self.next_at = self.next_at.min(latest);
+    }
+
     pub(super) fn awaits(&self, op: OpId) -> bool {
         self.op == Some(op)
     }

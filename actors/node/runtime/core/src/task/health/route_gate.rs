@@ -43,11 +43,7 @@ fn predecessor<'a>(assignment: &'a Assignment, state: &'a State) -> Option<&'a I
         return Some(old);
     }
     let is_other_version = |other: &&Instance| other.spec_hash != own.spec_hash;
-    let past = &state.replicas.get(&own.id.replica)?.past;
-    let of_slot = state.instances_of(&own.id.replica).map(|other| &**other).chain(past);
-    let last =
-        of_slot.filter(|other| other.status.was_ready()).max_by_key(|other| other.id.generation);
-    match last {
+    match assignment.last_ready_of_slot(state) {
         Some(last) => Some(last).filter(is_other_version),
         None => serving().find(is_other_version),
     }
