@@ -53,7 +53,8 @@ pub enum PausePurpose {
     ScheduledBackup,
     RequestedBackup,
     NightlyBackup,
-    DeployBackup,
+    /// A local backup for which a deploy or a user waits.
+    AwaitedLocalBackup,
 }
 
 impl PausePurpose {
@@ -97,8 +98,8 @@ impl Pauses {
     /// Decides at the start of a backup whether it may pause. The error fails the backup only if that
     /// turns out to need a pause.
     pub fn admit_backup(&mut self, purpose: PausePurpose) -> Result<(), Fault> {
-        use PausePurpose::{DeployBackup, NightlyBackup, RequestedBackup, ScheduledBackup};
-        let is_admitted = matches!(purpose, RequestedBackup | DeployBackup)
+        use PausePurpose::{AwaitedLocalBackup, NightlyBackup, RequestedBackup, ScheduledBackup};
+        let is_admitted = matches!(purpose, RequestedBackup | AwaitedLocalBackup)
             || self.may_pause(purpose, matches!(purpose, ScheduledBackup | NightlyBackup));
         match self.awaited_check() {
             Some(check) if !is_admitted => Err(awaits_check(check)),

@@ -61,7 +61,8 @@ pub(crate) async fn run(
     if let Err(fault) = local.save(key, |record| record.begin(now)).await {
         attempt.give_up(&OmissionReason::Failed(fault));
     }
-    let purpose = if is_awaited { PausePurpose::DeployBackup } else { PausePurpose::NightlyBackup };
+    let purpose =
+        if is_awaited { PausePurpose::AwaitedLocalBackup } else { PausePurpose::NightlyBackup };
     let coverage = Job { volumes, key, state: &state, purpose }.rounds(&mut attempt).await?;
 
     local.measure(key).await;
@@ -183,7 +184,7 @@ impl Job<'_> {
         places.retain(|place| group.services.contains(&place.part.service));
         let Some(first) = places.first() else { return Ok(()) };
         // Neither a deploy nor a user waits for a full backup that only shortens a later recovery.
-        let is_awaited = purpose == PausePurpose::DeployBackup;
+        let is_awaited = purpose == PausePurpose::AwaitedLocalBackup;
         let options = FrequentOptions {
             cache: first.work.join("local-wal"),
             maintenance: MaintenanceLevel::None,

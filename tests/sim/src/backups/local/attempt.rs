@@ -293,7 +293,7 @@ impl Attempt {
 
     fn purpose(&self) -> PausePurpose {
         match self.request {
-            Some(_) => PausePurpose::DeployBackup,
+            Some(_) => PausePurpose::AwaitedLocalBackup,
             None => PausePurpose::NightlyBackup,
         }
     }
