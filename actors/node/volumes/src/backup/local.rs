@@ -145,11 +145,14 @@ impl Job<'_> {
                 () = volumes.until(must_yield) => Err(changed()),
                 ended = self.round(attempt, &results) => ended,
             };
-            // A fault after the snapshot is that of a full backup which was due.
             let coverage = results.coverage.into_inner();
             let fault = match ended {
-                Err(fault) if coverage.is_none() => fault,
-                Ok(()) | Err(_) => return Ok(coverage),
+                Ok(()) => return Ok(coverage),
+                Err(_) if coverage.is_some() => {
+                    attempt.failed_after_snapshot();
+                    return Ok(coverage);
+                }
+                Err(fault) => fault,
             };
             tracing::warn!(deployment = %key.deployment, %fault, "a local backup has met an error");
             if matches!(fault.code, ErrorCode::BackupInvalid | ErrorCode::TargetMissing) {

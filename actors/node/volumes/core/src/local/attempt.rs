@@ -35,6 +35,7 @@ pub struct LocalAttempt {
     was_pruned: bool,
     bytes_wanted: u64,
     n_failed_rounds: u32,
+    has_failed_after_snapshot: bool,
     n_pauses: u32,
     has_overrun: bool,
 }
@@ -81,6 +82,7 @@ impl LocalAttempt {
             was_pruned: !record.needs_prune,
             bytes_wanted: 0,
             n_failed_rounds: 0,
+            has_failed_after_snapshot: false,
             n_pauses: 0,
             has_overrun: false,
         };
@@ -215,6 +217,12 @@ impl LocalAttempt {
         }
     }
 
+    /// Records that the last round has failed after its snapshot, in a full backup that was due. The
+    /// snapshot counts, but no backup needs the packs that were written since.
+    pub fn failed_after_snapshot(&mut self) {
+        self.has_failed_after_snapshot = true;
+    }
+
     /// Leaves all remaining groups out.
     pub fn give_up(&mut self, reason: &OmissionReason) {
         for group in self.groups() {
@@ -269,7 +277,8 @@ impl LocalAttempt {
         if self.request.is_none() {
             record.too_slow = self.slow_services().cloned().collect();
         }
-        record.needs_prune = !self.was_pruned || self.n_failed_rounds > 0;
+        record.needs_prune =
+            !self.was_pruned || self.n_failed_rounds > 0 || self.has_failed_after_snapshot;
         record.bytes_wanted = self.bytes_wanted;
         record.repository.attempted_at = self.began_at;
         record.repository.size = record.bytes;
@@ -281,7 +290,9 @@ impl LocalAttempt {
         record.part_sizes.extend(self.candidates.into_iter().flat_map(|own| own.part_sizes));
         let backups = &mut record.repository.backups;
         // A restarted daemon repeats a deploy backup that it has not reported.
+        let n_earlier = backups.len();
         backups.retain(|own| self.request.is_none() || own.request != self.request);
+        record.needs_prune |= backups.len() < n_earlier;
         let id = newest.id.clone();
         let backup = Backup { time: until, ..newest };
         backups.push(LocalBackup { backup, request: self.request });

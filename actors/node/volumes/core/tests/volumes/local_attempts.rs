@@ -31,6 +31,19 @@ fn coverage(names: &[&str]) -> Coverage {
     Coverage { oldest: WallMs(1), newest, until: WallMs(2), full_backup_cause: None }
 }
 
+fn new_code() -> NewCode {
+    NewCode {
+        request: 1,
+        previous: Revision(1),
+        services: [].into(),
+        reached: [].into(),
+        backups: [].into(),
+        omissions: Vec::new(),
+        has_run: false,
+        awaited_since: None,
+    }
+}
+
 fn measured(record: &LocalRecord) -> LocalAttempt {
     measured_for(record, None, 5_000)
 }
@@ -75,6 +88,28 @@ fn stored_data_needs_no_room_until_a_backup_has_run_out_of_it() {
     attempt.finish(&mut record, None);
     assert!(record.needs_prune);
     assert_eq!(admitted(&record), ["db"]);
+}
+
+#[test]
+fn a_deploy_backup_that_replaces_its_predecessor_needs_a_prune() {
+    let mut record = record();
+    for is_repeated in [false, true] {
+        let attempt = measured_for(&record, Some(&new_code()), 5_000);
+        record.begin(WallMs(1));
+        attempt.finish(&mut record, Some(coverage(&["db", "uploads"])));
+        assert_eq!((record.repository.backups.len(), record.needs_prune), (1, is_repeated));
+    }
+}
+
+#[test]
+fn a_failure_after_the_snapshot_keeps_the_backup_and_needs_a_prune() {
+    let mut record = record();
+    let mut attempt = measured(&record);
+    record.begin(WallMs(1));
+    attempt.failed_after_snapshot();
+    attempt.finish(&mut record, Some(coverage(&["db", "uploads"])));
+    assert_eq!((record.repository.backups.len(), record.failures), (1, 0));
+    assert!(record.needs_prune);
 }
 
 #[test]
@@ -130,16 +165,7 @@ fn a_group_that_never_fits_causes_one_retry() {
 
 #[test]
 fn a_deploy_leaves_a_large_first_backup_to_the_first_retry() {
-    let code = NewCode {
-        request: 1,
-        previous: Revision(1),
-        services: [].into(),
-        reached: [].into(),
-        backups: [].into(),
-        omissions: Vec::new(),
-        has_run: false,
-        awaited_since: None,
-    };
+    let code = new_code();
     let size = 20 << 30;
     let room = LocalRoom { budget: 1 << 40, in_budget: 1 << 40, on_disk: 1 << 40 };
     let mut record = LocalRecord { failures: 9, ..record() };
