@@ -26,7 +26,7 @@ pub(crate) use entry::{CapturedFile, SPECIAL_BITS, Stat};
 pub(crate) use exclude::Excludes;
 pub(crate) use pause::{Listed, Listing, Part, Rehearsed, Spooled};
 pub(crate) use postgres_files::is_needed_by_postgres;
-pub(crate) use spool::{Directory as ScratchDirectory, check_room, disk_use};
+pub(crate) use spool::{Directory as ScratchDirectory, check_room};
 pub(crate) use stamps::StampCheck;
 pub(crate) use tar::list as list_tar;
 pub(crate) use tree::{Tree, open_directory};

@@ -3,8 +3,9 @@
 use super::limit_processors;
 use super::maintenance::{prune_with, remove_snapshot};
 use crate::daemon::Daemon;
-use crate::point::{Part, ScratchDirectory, disk_use, unreadable};
+use crate::point::{Part, ScratchDirectory, unreadable};
 use crate::repository::Opened;
+use jaco_kit::disk_use;
 use jaco_model::Fault;
 use jaco_wire::agent::{BackUpTask, PartEstimate, Repository};
 use rustic_core::{FileType, LimitOption, PruneOptions};

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) use directory::unwritable;
-pub(crate) use directory::{Allowance, Directory, check_room, disk_use};
+pub(crate) use directory::{Allowance, Directory, check_room};
 
 /// The copies of one part.
 #[derive(Debug)]

@@ -2,6 +2,7 @@
 //! firewall and its DNS responder.
 
 use crate::hub::StatusChannels;
+use jaco_kit::disk_use;
 use jaco_model::{NodeId, WallMs};
 use jaco_netmesh_core::PathCondition;
 use jaco_runtime_core::Input;
@@ -55,9 +56,7 @@ pub(super) fn record(channels: &StatusChannels, state: &State, data_dir: &Path) 
         gauge!("jaco_clock_offset_seconds").set(offset_ms / 1e3);
     }
     record_peers(channels, state, &readings);
-    let data_disk = rustix::fs::statvfs(data_dir).ok().map(|disk| {
-        (disk.f_blocks.saturating_sub(disk.f_bfree) * disk.f_frsize, disk.f_bavail * disk.f_frsize)
-    });
+    let data_disk = rustix::fs::statvfs(data_dir).ok().map(|disk| disk_use(&disk));
     for (disk, space) in [("engine", readings.engine_disk), ("data", data_disk)] {
         let Some((used, available)) = space else { continue };
         gauge!("jaco_disk_used_bytes", "disk" => disk).set(used as f64);

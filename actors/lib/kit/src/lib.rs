@@ -1,6 +1,6 @@
 //! The tree of supervisors and its children, which are shells, tasks and threads; and process-wide
-//! utilities: clock, randomness, file descriptors, real paths, atomic file writes, users'
-//! programs and the TLS certificate verifier.
+//! utilities: clock, randomness, file descriptors, real paths, disk use, atomic file writes,
+//! users' programs and the TLS certificate verifier.
 //!
 //! A [`Shell`] reads the clock, steps its core, performs the effects in order and arms one timer.
 //! Retries, timeouts and all decisions on domain data belong in the core.
@@ -11,6 +11,7 @@ mod atomic_write;
 mod child;
 mod clock;
 pub mod descriptors;
+mod disk_use;
 mod driver_queue;
 mod entropy;
 mod error_chain;
@@ -28,6 +29,7 @@ mod user_namespace;
 pub use atomic_write::{remove_unfinished_writes, write_atomic, write_atomic_with};
 pub use child::{Branch, ChildStatus};
 pub use clock::{Clock, PausedClock, Stopwatch};
+pub use disk_use::disk_use;
 pub use driver_queue::{DriverQueue, Opening, QueueFull};
 pub use entropy::{Entropy, boot_id, host_id};
 pub use error_chain::error_chain;

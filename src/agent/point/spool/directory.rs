@@ -1,7 +1,7 @@
 //! The directory of a spool, and the room on its disk.
 
 use crate::point::mebibytes;
-use jaco_kit::Entropy;
+use jaco_kit::{Entropy, disk_use};
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::LocalLimits;
 use rustix::fs::StatVfs;
@@ -93,11 +93,6 @@ impl Drop for Directory {
 /// Several groups can mount one external volume.
 fn of_group(work: &Path, group: &str) -> PathBuf {
     work.join(format!("spool-{}", group.replace('/', "%2F")))
-}
-
-/// Returns the used and the available bytes as `df` does, without the blocks that are reserved for root.
-pub(crate) fn disk_use(disk: &StatVfs) -> (u64, u64) {
-    (disk.f_blocks.saturating_sub(disk.f_bfree) * disk.f_frsize, disk.f_bavail * disk.f_frsize)
 }
 
 /// Fails with `no_space` if these bytes would fill a disk past `full_percent`.

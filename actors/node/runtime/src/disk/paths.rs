@@ -4,7 +4,7 @@ use super::finished_within;
 use super::walk::{Root, Tally, walk_in_turns};
 use crate::data::host_paths::look_up;
 use crate::data::mount_table::MountTable;
-use jaco_kit::{Clock, task};
+use jaco_kit::{Clock, disk_use, task};
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -33,10 +33,11 @@ impl FileSystem {
     /// Blocks. `path` stands for the mount point.
     pub fn at(path: &Path) -> io::Result<FileSystem> {
         let found = rustix::fs::statvfs(path)?;
+        let (used_bytes, available_bytes) = disk_use(&found);
         Ok(FileSystem {
             mount_point: path.display().to_string(),
-            used_bytes: found.f_blocks.saturating_sub(found.f_bfree) * found.f_frsize,
-            available_bytes: found.f_bavail * found.f_frsize,
+            used_bytes,
+            available_bytes,
             used_inodes: found.f_files.saturating_sub(found.f_ffree),
             available_inodes: found.f_favail,
         })

@@ -5,7 +5,7 @@ use super::directory::LogDirectory;
 use super::pack::pack;
 use super::read::{self, KeptStream};
 use crate::observe::logs::LogQuery;
-use jaco_kit::task;
+use jaco_kit::{disk_use, task};
 use jaco_model::{InstanceId, WallMs};
 use jaco_runtime_core::kept_logs::KeptLog;
 use jaco_state::State;
@@ -99,8 +99,7 @@ impl LogStore {
         let root = self.0.root.clone();
         let nearest = move || root.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
         let disk = task::blocking(nearest).await.filter(|disk| disk.f_blocks > 0)?;
-        let used_blocks = disk.f_blocks.saturating_sub(disk.f_bfree);
-        Some((used_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize))
+        Some(disk_use(&disk))
     }
 
     /// Returns all records, oldest first. The first call reads them from the disk.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use jaco_it::{Node, Stack, list, probe, repeat_during, with_cluster_of};
+use jaco_kit::disk_use;
 use jaco_lab::ensure_tools;
 use serde_json::json;
 
@@ -94,8 +95,8 @@ pub(in crate::volumes) fn measure(
 
 /// Returns a fifth of the used and the available bytes.
 fn budget_of(disk: &Path) -> Result<u64> {
-    let found = rustix::fs::statvfs(disk)?;
-    Ok((found.f_blocks - found.f_bfree + found.f_bavail) * found.f_frsize / 5)
+    let (used, available) = disk_use(&rustix::fs::statvfs(disk)?);
+    Ok((used + available) / 5)
 }
 
 fn run_rounds(node: &Node, site: &mut Site<'_>, scale: Scale) -> Result<Totals> {
