@@ -21,6 +21,7 @@ mod notify;
 mod packet_check;
 mod peer_calls;
 mod publish;
+mod quiesce;
 mod reach;
 mod recovery;
 mod runtime_watch;
@@ -435,6 +436,9 @@ impl Hub {
             Io::CallHeartbeat { op } => self.call_heartbeat(op),
             Io::Survey { op } => self.survey(op),
             Io::NotifyRemoved(node) => self.notify_removed(node),
+            Io::Runtime(jaco_runtime_core::Effect::Quiesce { op, nodes, call }) => {
+                self.quiesce(op, nodes, call);
+            }
             other => self.inner.borrow_mut().io(other),
         }
     }

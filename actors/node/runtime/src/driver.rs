@@ -1,7 +1,6 @@
 //! Executes the core's effects against the engine and delivers their results as inputs.
 
 use crate::engine::Engine;
-use crate::error::last_512;
 use crate::files::{Content, Files};
 use crate::hold::Holds;
 use crate::image::{ImageSources, ImageUser, PullTable, WantedImage};
@@ -16,16 +15,16 @@ use crate::observe::logs::{LogQuery, LogStream};
 use crate::observe::meters::{self, Request};
 use crate::observe::saved_logs::SavedLogs;
 use crate::private_output;
-use crate::probe::probe;
+use crate::probe::{ping_postgres, probe, probe_by_command};
 use crate::process::Process;
 use crate::processes;
 use crate::traffic::port_trial::try_ports;
 use crate::watch::{Deliver, watch};
 use jaco_kit::{Branch, task};
-use jaco_model::spec::{FileMount, Hook, ProbeCheck};
+use jaco_model::spec::{FileMount, ProbeCheck};
 use jaco_model::{ClusterId, DeploymentName, ErrorCode, Fault, InstanceId, Millis};
 use jaco_runtime_core::{Connections, Effect, EngineFault, Input, PullFault, PullReason};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -283,6 +282,7 @@ impl Inner {
                 return None;
             }
             Effect::RenewLease { op } => Input::LeaseRenewed { op, is_current: false },
+            Effect::Quiesce { op, .. } => Input::Quiesced { op, answers: Default::default() },
             Effect::Propose { op, .. } => Input::Proposed { op, result: Err(misrouted()) },
             Effect::Observe { op } => {
                 // Not at the driver's start, because a mailbox without a core drops its inputs.
@@ -390,6 +390,9 @@ impl Inner {
                 let trial = task::attempt(try_ports(&address, &ports, listeners)).await;
                 Input::PortsTried { op, trial: trial.unwrap_or_default() }
             }
+            Effect::PingPostgres { op, address, port } => {
+                Input::Probed { op, result: ping_postgres(&address, port).await }
+            }
             Effect::RemoveNetwork { op, name } => {
                 let removed = async { self.engine("remove network")?.remove_network(&name).await };
                 Input::Finished { op, result: removed.await }
@@ -447,24 +450,8 @@ impl Inner {
             let listeners = async { self.engine("list ports")?.listeners(container).await };
             return Err(failure.explain(listeners).await);
         };
-        let hook = Hook {
-            command,
-            user: None,
-            privileged: false,
-            working_dir: None,
-            environment: BTreeMap::new(),
-        };
-        let request = async {
-            let engine = self.engine("exec")?;
-            // The engine's own checks wait as well.
-            engine.until_unlocked(container).await;
-            engine.exec(container, &hook, timeout).await
-        };
-        match request.await {
-            Ok(ended) if ended.exit_code == 0 => Ok(()),
-            Ok(ended) => Err(last_512(&format!("exit code {}: {}", ended.exit_code, ended.output))),
-            Err(fault) => Err(last_512(&fault.reason)),
-        }
+        let engine = self.engine("exec").map_err(|fault| fault.reason)?;
+        probe_by_command(&engine, container, command, timeout).await
     }
 
     /// Returns the engine connection, or a retryable error for `op`.

@@ -103,7 +103,7 @@ impl Payload for Removed {
 
 impl Call for Quiesce {
     const METHOD: Method = Method::Quiesce;
-    /// Half of `QUIESCE_LASTS`, so that a silent node lets no hold on another node lapse.
-    const TIMEOUT: Duration = Duration::from_secs(1);
+    /// Well below `QUIESCE_LASTS`, so that a silent node lets no hold on another node lapse.
+    const TIMEOUT: Duration = Duration::from_millis(500);
     type Reply = RunningRequests;
 }

@@ -20,7 +20,7 @@ use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState
 use jaco_model::new_code::{BACKUP_WAIT_MAX, DeployBackup};
 use jaco_model::prose::list;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
-use jaco_queries::is_delayed_by_node;
+use jaco_queries::{is_delayed_by_node, takes_requests};
 use jaco_state::{RecentCrashes, State, Verdict, assess, assess_instance};
 use jaco_views::{SubjectKind, WhyView};
 use std::collections::BTreeMap;
@@ -362,7 +362,7 @@ fn current_stage(
         }
         Verdict::Progressing(None) => match status.state {
             _ if instance.desired == Desired::Stop => {
-                (Stage::Start, waits(state, "it is being stopped".to_owned()))
+                (Stage::Start, waits(state, stop_wait(cx, instance)))
             }
             _ if status.state.has_process() && cx.state.job_of(instance).is_some() => {
                 (Stage::Start, waits(state, "the job has not ended".to_owned()))
@@ -380,6 +380,14 @@ fn current_stage(
             }
         },
     })
+}
+
+/// Describes the stop of a retired instance. The last one that serves waits for slow requests.
+fn stop_wait(cx: Context<'_>, instance: &Instance) -> String {
+    if !takes_requests(cx.state, instance) {
+        return "it is being stopped".to_owned();
+    }
+    "it is being stopped, and serves while slow requests run, for up to `drain_timeout`".to_owned()
 }
 
 /// Adds to the reason of new code that waits the hosts which have yet to store their backups.

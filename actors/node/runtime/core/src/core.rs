@@ -25,7 +25,7 @@ use crate::tasks::{Progress, Tasks};
 use crate::{ContainerFacts, Effect, EngineFault, Host, Input, Observation, Processes, Settings};
 use jaco_kit_core::{Core, Mono, Now, OpId, Restart};
 use jaco_model::entity::NodeStatus;
-use jaco_model::{InstanceId, NodeId};
+use jaco_model::{Fault, InstanceId, NodeId};
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -97,10 +97,7 @@ impl RuntimeCore {
         match input {
             Input::StateChanged(state) => self.state_changed(now, state),
             Input::StateMayBeStale(may_be_stale) => self.may_be_stale = may_be_stale,
-            Input::Isolation(status) => {
-                self.node.set_condition(Condition::IsolationUnavailable, status.is_err());
-                self.network.set_isolation(status);
-            }
+            Input::Isolation(status) => self.isolation_changed(status),
             Input::DaemonPlan(plan) => self.lease.set_plan(plan),
             Input::StandbyConfirmed { record, asked_at } => {
                 self.tasks.iter_mut().for_each(|task| task.standby_confirmed(record, asked_at));
@@ -160,6 +157,9 @@ impl RuntimeCore {
             Input::Counted { op, result } => {
                 self.complete(now, op, |task, cx| task.counted(op, result, cx));
             }
+            Input::Quiesced { op, answers } => {
+                self.complete(now, op, |task, _| task.quiesced(op, answers, now));
+            }
             Input::Finished { op, result } => self.finished(now, op, result),
         }
     }
@@ -178,6 +178,11 @@ impl RuntimeCore {
         self.tasks.assign(&state, node, &self.settings, self.node.is_engine_observed());
         self.garbage.state_changed(self.state.as_deref(), &state, node);
         self.state = Some(state);
+    }
+
+    fn isolation_changed(&mut self, status: Result<(), Fault>) {
+        self.node.set_condition(Condition::IsolationUnavailable, status.is_err());
+        self.network.set_isolation(status);
     }
 
     fn engine_down(&mut self, now: Now, lacks_descriptors: bool) {
@@ -452,7 +457,7 @@ impl Core for RuntimeCore {
         self.member_state()?;
         let mut timers = self.node.deadlines(&self.settings);
         if self.node.is_engine_observed() {
-            timers.extend(self.tasks.iter().filter_map(|task| task.deadline(&self.settings)));
+            timers.extend(self.tasks.iter().flat_map(|task| task.deadlines(&self.settings)));
             timers.extend(self.orphans.deadline());
         }
         timers.extend(self.outage.deadline());

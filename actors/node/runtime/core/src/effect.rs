@@ -5,14 +5,15 @@ use ipnet::Ipv4Net;
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::command::Command;
 use jaco_model::entity::ImagePin;
+use jaco_model::request_hold::Quiesce;
 use jaco_model::spec::{DeploymentSpec, FileMount, Hook, Mount, PortSpec, ProbeCheck, PullPolicy};
-use jaco_model::{DeploymentName, InstanceId, Millis, ServiceName};
+use jaco_model::{DeploymentName, InstanceId, Millis, NodeId, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// A request to the engine, the prober or raft. An effect with an `op` is answered by exactly one
-/// input with the same `op`. `container` is always the engine's container id.
+/// A request to the engine, the prober, the proxies or raft. An effect with an `op` is answered by
+/// exactly one input with the same `op`. `container` is always the engine's container id.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Write a report into the replicated state.
@@ -170,6 +171,14 @@ pub enum Effect {
         /// Also from any address outside this pool: the clients of published ports.
         outside: Option<Ipv4Net>,
     },
+    /// Send a call to the proxies of several nodes at once.
+    Quiesce {
+        /// Answered by `Quiesced`.
+        op: OpId,
+        /// The members that are not down, and always this node.
+        nodes: Vec<NodeId>,
+        call: Quiesce,
+    },
     /// List the TCP ports that a container listens on, without those on loopback.
     ListPorts {
         /// Answered by `PortsListed`.
@@ -183,6 +192,13 @@ pub enum Effect {
         container: String,
         address: String,
         ports: BTreeSet<u16>,
+    },
+    /// Ask a PostgreSQL whether it has started, without logging in.
+    PingPostgres {
+        /// Answered by `Probed`, which is an error only while the server says that it is starting.
+        op: OpId,
+        address: String,
+        port: u16,
     },
     /// Remove a network that nothing uses.
     RemoveNetwork {
@@ -227,8 +243,10 @@ impl Effect {
             | Effect::Exec { op, .. }
             | Effect::Probe { op, .. }
             | Effect::CountConnections { op, .. }
+            | Effect::Quiesce { op, .. }
             | Effect::ListPorts { op, .. }
             | Effect::TryPorts { op, .. }
+            | Effect::PingPostgres { op, .. }
             | Effect::RemoveNetwork { op, .. }
             | Effect::RemoveVolume { op, .. } => Some(*op),
         }

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | `Waiting` | none is created or started | none is starting or stopping → `Reserved` |
 //! | `Reserved` | no step is taken, and no check counts | [`HoldRequest::Stop`] → `Stopping` |
-//! | `Stopping` | those that ran stop gracefully | none runs → `Stopped` |
+//! | `Stopping` | those that ran quiesce and stop | none runs → `Stopped` |
 //! | `Stopped` | none is created or started | |
 //! | `Resuming` | those that were stopped start, which is no restart | all have started → ended |
 //!
@@ -18,7 +18,7 @@
 use crate::lease::Lease;
 use crate::operations::Operations;
 
-use crate::task::{Assignment, Phase, Task};
+use crate::task::{Assignment, Phase, Task, TrackedContainer};
 use crate::tasks::Tasks;
 use crate::{ContainerFacts, Effect, copies};
 use jaco_kit_core::{Mono, Now};
@@ -142,6 +142,12 @@ impl Holds {
     pub(crate) fn delays_start(&self, assignment: &Assignment, state: &State) -> bool {
         let mut active = self.0.values().filter(|hold| hold.stage != Stage::Resuming);
         active.any(|hold| hold.covers(assignment) || hold.has_data_of(assignment, state))
+    }
+
+    /// Returns true while a hold waits for the container to stop.
+    pub(crate) fn awaits_stop_of(&self, container: &TrackedContainer) -> bool {
+        let mut stopping = self.0.values().filter(|hold| hold.stage == Stage::Stopping);
+        container.id().is_some_and(|id| stopping.any(|hold| hold.runs.contains_key(id)))
     }
 
     /// Returns true if this run of the container was stopped for a hold, or is being stopped.
@@ -284,6 +290,8 @@ fn can_be_held(task: &Task, kind: HoldKind) -> bool {
     match task.phase() {
         Phase::Unseen(_) | Phase::Starting(_) | Phase::Stopping(_) => false,
         Phase::Provisioning(_) => task.phase().is_before_create(),
+        // A pause would keep the requests from ending.
+        Phase::Running(_) if task.is_quiescing() => false,
         Phase::Running(_) => kind == HoldKind::Pause || !task.assignment().is_job(),
         Phase::Created | Phase::Backoff { .. } | Phase::Completed | Phase::Failed | Phase::Gone => {
             true

@@ -4,6 +4,7 @@ use crate::{Condition, ContainerPlan, HoldRequest, Writer};
 use jaco_kit_core::{Mono, OpId, Policy, Queued};
 use jaco_model::entity::{Capacity, InstanceStatus, MeshFacts, Platform, WritableMount};
 pub use jaco_model::error::PullReason;
+use jaco_model::request_hold::RunningRequests;
 use jaco_model::spec::Probe;
 use jaco_model::{ErrorCode, Fault, InstanceId};
 use jaco_state::State;
@@ -124,6 +125,11 @@ pub enum Input {
         op: OpId,
         result: Result<Connections, EngineFault>,
     },
+    /// Outcome of [`crate::Effect::Quiesce`].
+    Quiesced {
+        op: OpId,
+        answers: QuiesceAnswers,
+    },
     /// Outcome of [`crate::Effect::ListPorts`].
     PortsListed {
         op: OpId,
@@ -135,7 +141,7 @@ pub enum Input {
         op: OpId,
         trial: PortTrial,
     },
-    /// Outcome of [`crate::Effect::Probe`].
+    /// Outcome of [`crate::Effect::Probe`] or [`crate::Effect::PingPostgres`].
     Probed {
         op: OpId,
         /// The error is a message for users.
@@ -177,6 +183,7 @@ impl Queued for Input {
             | Input::Inspected { .. }
             | Input::Executed { .. }
             | Input::Counted { .. }
+            | Input::Quiesced { .. }
             | Input::PortsListed { .. }
             | Input::PortsTried { .. }
             | Input::Probed { .. }
@@ -289,6 +296,25 @@ pub struct Connections {
     pub open: u32,
     /// All that its network namespace has accepted so far, from any client.
     pub accepted: u64,
+}
+
+/// The replies of all proxies to one call.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QuiesceAnswers {
+    pub running: RunningRequests,
+    /// Each node has replied.
+    pub is_complete: bool,
+}
+
+impl QuiesceAnswers {
+    /// Adds up the replies. A node that has failed or is silent has `None`.
+    pub fn sum(replies: &[Option<RunningRequests>]) -> QuiesceAnswers {
+        let counts = replies.iter().flatten();
+        QuiesceAnswers {
+            running: counts.fold(RunningRequests::default(), |sum, count| sum + *count),
+            is_complete: replies.iter().all(Option::is_some),
+        }
+    }
 }
 
 /// The kernel's view of the containers while the engine does not respond.

@@ -54,7 +54,7 @@ pub use hold::{HeldRuns, HoldKind, HoldNotice, HoldRequest};
 pub use input::{
     Connections, ContainerFacts, DaemonPlan, EngineEvent, EngineFacts, EngineFault, ExecOutcome,
     Health, Input, Observation, ObservedNetwork, ObservedVolume, PortTrial, Processes, PullFault,
-    PullReason,
+    PullReason, QuiesceAnswers,
 };
 pub use jaco_manifest::PrivateValues;
 pub use jaco_queries::{SHARE_LABEL, Writer};

@@ -9,6 +9,7 @@ use jaco_kit_core::{Backoff, Mono, Now, OpId};
 use jaco_model::command::{Command, InstanceReport, VolumeReport};
 use jaco_model::entity::InstanceState;
 use jaco_model::{InstanceId, NodeId, WallMs};
+use jaco_queries::is_away;
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,6 +45,8 @@ struct Entry {
     /// The instance is a job with a container, whose start and dependants wait for its reports, or
     /// a switch of its data waits for its end.
     is_awaited: bool,
+    /// Held requests wait for the report, so it has neither a window nor a rate limit.
+    is_immediate: bool,
     /// Start of the unreported difference.
     differs_since: Option<Mono>,
     /// Start of a preparation that is not reported. It counts towards the window of the next
@@ -169,6 +172,7 @@ impl Entry {
         Entry {
             current: None,
             is_awaited: false,
+            is_immediate: false,
             differs_since: None,
             preparing_since: None,
             sent: None,
@@ -204,6 +208,7 @@ impl Entry {
         let ends_for_switch = local.state == InstanceState::Stopped
             && state.restore_locking_slot(&assignment.id().replica).is_some();
         self.is_awaited = is_job_at_work || ends_for_switch;
+        self.is_immediate = stored.state != local.state && do_requests_wait(task, &local, state);
         if stored == local {
             if local.state == InstanceState::Pending && task.phase().is_preparing() {
                 self.preparing_since.get_or_insert(now.mono);
@@ -242,6 +247,9 @@ impl Entry {
             return None;
         }
         let since = self.differs_since?;
+        if self.is_immediate {
+            return Some(since.max(self.next_allowed_at(settings)));
+        }
         // Traffic and the next rollout step wait for a report of readiness.
         let is_urgent = self.is_awaited || self.current.is_some_and(|(state, _)| state.is_ready());
         let window = if is_urgent { settings.report_window / 10 } else { settings.report_window };
@@ -256,6 +264,9 @@ impl Entry {
     /// The earliest time for the next report, by GCRA (ITU-T I.371): a quiet instance can send a
     /// burst, a flapping one only one report per gap.
     fn next_allowed_at(&self, settings: &Settings) -> Mono {
+        if self.is_immediate {
+            return self.repeat_at;
+        }
         let credit = settings.report_gap * settings.report_burst.saturating_sub(1);
         let credit = u64::try_from(credit.as_millis()).unwrap_or(u64::MAX);
         Mono(self.arrival_time.0.saturating_sub(credit)).max(self.repeat_at)
@@ -267,6 +278,17 @@ impl Entry {
         self.is_in_flight = true;
         self.differs_since = None;
     }
+}
+
+/// Returns true for the new states that a planned stop passes through while requests are held: the end
+/// of readiness, the end of the instance, and the readiness that releases them.
+fn do_requests_wait(task: &Task, local: &Status, state: &State) -> bool {
+    if task.is_withdrawing() {
+        return true;
+    }
+    let instance = task.assignment().instance();
+    (local.state == InstanceState::Stopped || local.state.is_ready())
+        && is_away(state, &instance.deployment, &instance.service)
 }
 
 /// The end of a job's process, which may lie in a time when the daemon was down.

@@ -176,6 +176,7 @@ fn op_of(input: &Input) -> Option<OpId> {
         | Input::Executed { op, .. }
         | Input::Probed { op, .. }
         | Input::Counted { op, .. }
+        | Input::Quiesced { op, .. }
         | Input::PortsListed { op, .. }
         | Input::PortsTried { op, .. }
         | Input::ProcessesFound { op, .. }

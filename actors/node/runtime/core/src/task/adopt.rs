@@ -84,6 +84,11 @@ impl<'a> Adoption<'a> {
         if self.before == InstanceState::Draining {
             Some(GracefulStop::resumed(AfterStop::Retire, now))
         } else if !self.assignment.is_wanted() {
+            // It still takes requests, so it is adopted as ready, and its stop begins with a quiesce.
+            let is_serving = facts.running && self.before.is_ready();
+            if is_serving && !self.assignment.services_to_quiesce(cx.state).is_empty() {
+                return None;
+            }
             Some(GracefulStop::new(AfterStop::Retire, now))
         } else if cx.holds.has_stopped(facts) {
             Some(GracefulStop::resumed(AfterStop::Hold, now))

@@ -185,6 +185,27 @@ impl Assignment {
     pub(crate) fn has_serving_sibling(&self, state: &State) -> bool {
         self.serving_siblings(state).next().is_some()
     }
+
+    /// The newest instance of its slot that has been ready, which may be this one or have ended.
+    pub(crate) fn last_ready_of_slot<'a>(&'a self, state: &'a State) -> Option<&'a Instance> {
+        let replica = &self.id().replica;
+        let past = state.replicas.get(replica).into_iter().flat_map(|slot| &slot.past);
+        let of_slot = state.instances_of(replica).map(|other| &**other).chain(past);
+        of_slot.filter(|other| other.status.was_ready()).max_by_key(|other| other.id.generation)
+    }
+
+    /// Returns true if the replicated state has it as ready, so that proxies may route to it.
+    pub(crate) fn is_shown_ready(&self) -> bool {
+        self.is_listed && self.instance.status.state.is_ready()
+    }
+
+    /// The services whose visitors must wait if it is stopped on purpose now.
+    pub(crate) fn services_to_quiesce(&self, state: &State) -> BTreeSet<ServiceName> {
+        if self.is_job || !self.is_shown_ready() {
+            return BTreeSet::new();
+        }
+        jaco_queries::services_to_quiesce(state, &self.instance)
+    }
 }
 
 fn sync_record_over(instance: &Instance, state: &State) -> Option<u64> {

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::engine_outage::Search;
 use crate::{
     Connections, ContainerFacts, EngineEvent, EngineFault, ExecOutcome, PortTrial, PullFault,
-    Writer,
+    QuiesceAnswers, Writer,
 };
 use jaco_kit_core::{Now, OpId};
 use jaco_model::WallMs;
@@ -148,6 +148,10 @@ impl Task {
         if let Phase::Stopping(stop) = &mut self.phase {
             stop.counted(op, result.ok(), &self.assignment, cx);
         }
+    }
+
+    pub(crate) fn quiesced(&mut self, op: OpId, answers: QuiesceAnswers, now: Now) {
+        self.quiescence.answered(op, answers, now.mono);
     }
 
     /// Handles a search for processes while the engine is down.

@@ -33,7 +33,7 @@ use jaco_kit_core::{Mono, Now};
 use jaco_manifest::PrivateValues;
 use jaco_model::WallMs;
 use jaco_state::State;
-use phase::{AfterStop, Running, Unseen};
+use phase::{AfterStop, Quiescence, Running, Unseen};
 use start_gate::StartGate;
 use std::time::Duration;
 
@@ -46,6 +46,7 @@ pub(crate) struct Task {
     attempts: Attempts,
     health: HealthMonitor,
     gate: StartGate,
+    quiescence: Quiescence,
     lease: LeasePolicy,
     private_values: PrivateValues,
 }
@@ -65,6 +66,7 @@ impl Task {
             attempts: Attempts::new(&assignment, settings, seed),
             health: HealthMonitor::new(reported),
             gate: StartGate::default(),
+            quiescence: Quiescence::default(),
             lease: LeasePolicy::new(reported),
             private_values: PrivateValues::of_service(assignment.service(), assignment.spec()),
             assignment,
@@ -73,7 +75,12 @@ impl Task {
 
     /// Takes at most one step. Returns true if the phase changed.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> bool {
-        if cx.holds.freezes(&self.assignment) {
+        let is_frozen = cx.holds.freezes(&self.assignment);
+        let is_ready = self.phase.is_ready();
+        let patience = if is_frozen { None } else { self.patience_of_planned_stop(cx) };
+        self.quiescence.advance(patience, is_ready, &self.assignment, cx);
+        let is_signal_delayed = !is_ready && self.quiescence.delays_signal(cx.now.mono);
+        if is_frozen || self.quiescence.delays_report() || is_signal_delayed {
             return false;
         }
         let next = if self.assignment.is_wanted() {
@@ -81,9 +88,39 @@ impl Task {
         } else {
             self.advance_retired(cx)
         };
-        let Some(next) = next else { return false };
+        let Some(mut next) = next else { return false };
+        if let Phase::Stopping(stop) = &mut next
+            && self.quiescence.is_withdrawing()
+        {
+            stop.skip_drain();
+        }
         self.phase = next;
         true
+    }
+
+    /// Returns the time for which a stop may wait for slow requests, if the next step of a ready
+    /// instance is a stop on purpose.
+    fn patience_of_planned_stop(&self, cx: &Context<'_>) -> Option<Duration> {
+        let Task { assignment, phase, container, attempts, lease, .. } = self;
+        let must_stop =
+            lease.has_expired(cx.lease, cx.now.mono) || lease.stops_with_daemon(cx.lease);
+        if !phase.is_ready() || must_stop {
+            return None;
+        }
+        // A backup has a deadline, and a guest has already lost the namespaces of its host.
+        let follows_host = assignment.is_wanted()
+            && cx.namespaces.host_status(assignment, container) != HostStatus::Unchanged;
+        if cx.holds.awaits_stop_of(container) || follows_host {
+            return Some(Duration::ZERO);
+        }
+        if assignment.is_wanted() && !attempts.is_restart_requested(assignment) {
+            return None;
+        }
+        // A switch of data has a deadline too.
+        if cx.state.restore_locking_slot(&assignment.id().replica).is_some() {
+            return Some(Duration::ZERO);
+        }
+        Some(assignment.service().drain_timeout.std())
     }
 
     /// Returns the next phase of an instance that should run.
@@ -110,6 +147,9 @@ impl Task {
         let Task { assignment, phase, container, attempts, health, lease, .. } = self;
         if assignment.is_job() && phase.is_unready() {
             return Some(Running::become_ready(attempts, health, cx.now));
+        }
+        if matches!(phase, Phase::Running(_)) && cx.holds.awaits_stop_of(container) {
+            return Some(Phase::stop(AfterStop::Hold, cx.now));
         }
         if phase.can_be_restarted() && attempts.is_restart_requested(assignment) {
             return Some(attempts.restart_on_request(assignment, container, cx.now));
@@ -168,8 +208,12 @@ impl Task {
         }
     }
 
-    /// The next time at which the task can advance without an input.
-    pub(crate) fn deadline(&self, settings: &Settings) -> Option<Mono> {
+    /// The times at which the task can advance without an input. Some may have passed.
+    pub(crate) fn deadlines(&self, settings: &Settings) -> impl Iterator<Item = Mono> + use<> {
+        self.quiescence.deadlines().into_iter().flatten().chain(self.deadline_of_phase(settings))
+    }
+
+    fn deadline_of_phase(&self, settings: &Settings) -> Option<Mono> {
         match &self.phase {
             Phase::Provisioning(step) => step.deadline(settings),
             Phase::Created => self.gate.deadline(),
@@ -214,6 +258,8 @@ impl Task {
 
     /// Marks the container's state as unknown after the engine connection was lost.
     pub(crate) fn mark_unknown(&mut self) {
+        // Its call is forgotten with the other operations, and its request hold lapses.
+        self.quiescence = Quiescence::default();
         if matches!(self.phase, Phase::Unseen(_) | Phase::Gone) {
             return;
         }
@@ -249,8 +295,21 @@ impl Task {
         self.health.checks_mut().release(now.mono);
     }
 
+    /// Stops the container. A running one does so in its next step, which may be a quiesce.
     pub(crate) fn stop_for_hold(&mut self, now: Now) {
-        self.phase = Phase::stop(AfterStop::Hold, now);
+        if !matches!(self.phase, Phase::Running(_)) {
+            self.phase = Phase::stop(AfterStop::Hold, now);
+        }
+    }
+
+    /// Returns true while its stop waits for requests.
+    pub(crate) fn is_quiescing(&self) -> bool {
+        self.quiescence.delays_report()
+    }
+
+    /// Returns true while the proxies hold requests until the state shows it as not ready.
+    pub(crate) fn is_withdrawing(&self) -> bool {
+        self.quiescence.is_withdrawing()
     }
 
     /// Returns true if the container may be running, which prevents replacing its networks.

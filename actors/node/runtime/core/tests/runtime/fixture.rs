@@ -56,6 +56,8 @@ fn adjust(spec: &mut ServiceSpec, key: &str, value: &str) {
     let seconds = || Millis::secs(value.parse().expect("seconds"));
     match key {
         "env" => _ = spec.container.environment.insert("A".to_owned(), value.to_owned()),
+        "image" => value.clone_into(&mut spec.container.image),
+        "calls" => _ = spec.container.environment.insert("HOST".to_owned(), value.to_owned()),
         "job" => spec.job = Some(JobSpec::default()),
         "memory" => spec.container.resources.memory = value.parse().ok().map(|mib: i64| mib << 20),
         "standby" => {

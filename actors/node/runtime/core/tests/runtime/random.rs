@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 const SERVICES: [&str; 2] = ["web", "db"];
 const WEB: &str = "web";
+const VISITED: &str = "web published=80 calls=db drain=5";
 const DB: &str = "db volume=data";
 const SLOTS: u32 = 3;
 
@@ -39,6 +40,10 @@ impl Rng {
 }
 
 fn begin(rng: &Rng) -> World {
+    begin_with_slots(rng, SLOTS)
+}
+
+fn begin_with_slots(rng: &Rng, n_slots: u32) -> World {
     let own = rng.clone();
     let mut world = World::new(Box::new(move || match own.below(10) {
         0 => 2_000 + own.below(4_000),
@@ -46,7 +51,7 @@ fn begin(rng: &Rng) -> World {
         _ => 1 + own.below(30),
     }));
     world.write(fixture::apply(&[fixture::service(WEB), fixture::service(DB)]));
-    let slots = (0..SLOTS).flat_map(|index| SERVICES.map(|service| (service, index)));
+    let slots = (0..n_slots).flat_map(|index| SERVICES.map(|service| (service, index)));
     world.write(fixture::schedule(
         slots.map(|(service, index)| fixture::add(service, index)).collect(),
     ));
@@ -133,6 +138,9 @@ fn fail(world: &mut World, rng: &Rng) {
         "network",
         "drain",
         "late-remove",
+        "recent-request",
+        "slow-request",
+        "silent-node",
     ];
     let op = ops[rng.below(ops.len() as u64) as usize];
     let times = rng.below(4) as u32;
@@ -217,6 +225,34 @@ proptest! {
         world.probes_pass = true;
         heal(&mut world);
         assert_matches(&world);
+    }
+
+    #[test]
+    fn after_stops_of_the_last_replica_no_request_stays_held(seed in any::<u64>()) {
+        let rng = Rng(Rc::new(RefCell::new(seed)));
+        let mut world = begin_with_slots(&rng, 1);
+        world.may_stop = true;
+        world.write(fixture::apply(&[fixture::service(VISITED), fixture::service(DB)]));
+        world.connect();
+        for _ in 0..60 {
+            match rng.below(6) {
+                0 => {
+                    let replica = ReplicaId::from(["shop-web-0", "shop-db-0"][rng.below(2) as usize]);
+                    let target = RestartTarget::Replica { replica };
+                    world.write(Command::Restart { target, in_place: true });
+                }
+                1 => {
+                    let kind = ["recent-request", "slow-request", "silent-node"][rng.below(3) as usize];
+                    world.failing.insert(kind.to_owned(), rng.below(200) as u32);
+                }
+                2 => decide(&mut world, &rng),
+                _ => inject_fault(&mut world, &rng, VISITED, DB),
+            }
+            world.run(rng.below(8_000));
+        }
+        heal(&mut world);
+        assert_matches(&world);
+        assert_idle(&mut world);
     }
 
     #[test]

@@ -70,6 +70,10 @@ impl Script {
                 // The task `volumes`, which sets retired volumes aside, is no part of this world.
                 world.write(Command::Delete { deployment, volumes, purge: volumes });
             }
+            ("stop", []) => {
+                let deployment = DeploymentName::from(fixture::DEPLOYMENT);
+                world.write(Command::Stop { deployment, services: BTreeSet::new() });
+            }
             ("remove-volume", [name]) => {
                 world.write(Command::RemoveVolume { name: (*name).to_owned(), node: None });
             }
@@ -120,6 +124,7 @@ impl Script {
                     [used, available].map(|gib| gib.parse::<u64>().expect("GiB") << 30);
                 world.deliver(Input::DiskSampled { used, available });
             }
+            ("level", [level]) => self.set_level(level.parse().expect("a level")),
             ("mtu", [mtu]) => world.deliver(Input::Mtu(mtu.parse().expect("bytes"))),
             ("squat", [address]) => world.engine.occupy_address(address),
             ("network", [name, words @ ..]) => world.engine.put_network(name, words),
@@ -160,6 +165,12 @@ impl Script {
         state.nodes.insert(node.id.clone(), Arc::new(node));
         let state = Arc::new(state.clone());
         self.world.deliver(Input::StateChanged(state));
+    }
+
+    fn set_level(&mut self, level: u32) {
+        let cluster = self.world.state.cluster.as_mut().expect("a cluster");
+        Arc::make_mut(cluster).feature_level = level;
+        self.world.deliver(Input::StateChanged(Arc::new(self.world.state.clone())));
     }
 
     /// Returns a block to the pool.

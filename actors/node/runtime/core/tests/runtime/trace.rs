@@ -1,7 +1,9 @@
 //! Formats effects as lines of the golden scripts.
 
+use jaco_model::NodeId;
 use jaco_model::command::{Command, InstanceReport};
 use jaco_model::lease::LeaseClaim;
+use jaco_model::request_hold::Quiesce;
 use jaco_runtime_core::{ContainerPlan, Effect, Recipients};
 
 /// Formats an effect with its time. Lease renewals, polls and the end of commands are omitted.
@@ -60,16 +62,25 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
             format!("exec {container} {} within {timeout}", hook.command.join(" "))
         }
         Effect::Probe { address, .. } => format!("probe {address}"),
+        Effect::PingPostgres { address, port, .. } => format!("ping {address}:{port}"),
         Effect::CountConnections { container, ports, from, .. } if ports.is_empty() => {
             format!("count connections of {container} from {from:?}")
         }
         Effect::CountConnections { container, ports, from, .. } => {
             format!("count connections of {container} at {ports:?} from {from:?}")
         }
+        Effect::Quiesce { nodes, call, .. } => quiesce(nodes, call),
         Effect::RemoveNetwork { name, .. } => format!("remove network {name}"),
         Effect::RemoveVolume { name, .. } => format!("remove volume {name}"),
     };
     vec![stamped(now, &text)]
+}
+
+fn quiesce(nodes: &[NodeId], call: &Quiesce) -> String {
+    let verb = if call.holds { "hold" } else { "forward" };
+    let affected = Vec::from_iter(call.affected.iter().map(|name| name.as_str()));
+    let nodes = Vec::from_iter(nodes.iter().map(|node| node.as_str()));
+    format!("quiesce {}: {verb} {affected:?} on {nodes:?}", call.instance)
 }
 
 /// Formats the addresses, the copies and the `resolv.conf` of a plan.

@@ -3,12 +3,14 @@
 
 mod drain;
 mod provisioning;
+mod quiesce;
 mod running;
 mod starting;
 mod stopping;
 mod unseen;
 
 pub(super) use provisioning::Provisioning;
+pub(super) use quiesce::Quiescence;
 pub(super) use running::Running;
 pub(super) use starting::Startup;
 pub(super) use stopping::{AfterStop, GracefulStop};
@@ -33,7 +35,8 @@ use jaco_model::entity::{Instance, InstanceState};
 /// | `Gone` | stopped | never |
 ///
 /// A retired instance moves to `Stopping`, or to `Gone` if it has no container. It first waits for
-/// an observation, a create or a start. A backup can delay each transition; see `hold.rs`.
+/// an observation, a create or a start. A backup can delay each transition; see `hold.rs`. The last
+/// ready replica of a service stays `Running` until its requests have ended; see `quiesce.rs`.
 #[derive(Debug)]
 pub(crate) enum Phase {
     /// The engine has not been observed since it came up.
@@ -123,6 +126,10 @@ impl Phase {
     pub(super) fn awaits_engine(&self) -> bool {
         matches!(self, Phase::Unseen(_) | Phase::Starting(Startup::Requested { .. }))
             || self.is_creating()
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        matches!(self, Phase::Running(Running::Ready { .. }))
     }
 
     /// Returns true if the process runs, but takes no traffic.

@@ -39,6 +39,8 @@ pub(crate) struct GracefulStop {
     accepted: Option<u64>,
     /// The hooks may have run before an interruption.
     is_resumed: bool,
+    /// No request runs, and the proxies hold new ones, so there is nothing to drain.
+    is_quiesced: bool,
 }
 
 /// The action that follows the stop.
@@ -104,13 +106,24 @@ enum Step {
 
 impl GracefulStop {
     pub(in crate::task) fn new(after: AfterStop, now: Mono) -> GracefulStop {
-        GracefulStop { after, step: Step::Begin, began: now, accepted: None, is_resumed: false }
+        GracefulStop {
+            after,
+            step: Step::Begin,
+            began: now,
+            accepted: None,
+            is_resumed: false,
+            is_quiesced: false,
+        }
     }
 
     /// Resumes a stop that a restart of the engine or the daemon interrupted. Skips the drain and
     /// the hooks.
     pub(in crate::task) fn resumed(after: AfterStop, now: Mono) -> GracefulStop {
         GracefulStop { step: Step::Drained, is_resumed: true, ..GracefulStop::new(after, now) }
+    }
+
+    pub(in crate::task) fn skip_drain(&mut self) {
+        self.is_quiesced = true;
     }
 
     /// Changes what follows the stop, keeping its progress.
@@ -154,6 +167,7 @@ impl GracefulStop {
             {
                 Step::Stopped
             }
+            Step::Begin if self.is_quiesced => end_commands(assignment, id, lease, cx),
             Step::Begin if self.is_final() && !assignment.is_job() => match traffic.drain_times(cx)
             {
                 Some((least, most)) => {

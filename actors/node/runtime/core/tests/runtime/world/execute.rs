@@ -4,9 +4,11 @@ use super::{Scheduled, World};
 use crate::engine::retryable_error;
 use jaco_kit_core::OpId;
 use jaco_model::command::Command;
+use jaco_model::request_hold::RunningRequests;
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime_core::{
     Connections, Effect, EngineFault, ExecOutcome, Input, PortTrial, Processes, PullFault,
+    QuiesceAnswers,
 };
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -34,11 +36,12 @@ impl World {
                 Some(Input::Finished { op, result: Ok(()) })
             }
             Effect::EndCommands { op, .. } => Some(Input::Finished { op, result: Ok(()) }),
-            Effect::Probe { op, .. } => {
+            Effect::Probe { op, .. } | Effect::PingPostgres { op, .. } => {
                 let result = if self.probes_pass { Ok(()) } else { Err("refused".to_owned()) };
                 Some(Input::Probed { op, result })
             }
             Effect::TryPorts { op, ports, .. } => Some(self.try_ports(op, ports)),
+            Effect::Quiesce { op, .. } => Some(self.count_requests(op)),
             _ if !self.engine_up => None,
             Effect::Observe { op } => {
                 let result =
@@ -105,6 +108,15 @@ impl World {
         let found = Connections { open: self.fails("drain").into(), accepted: self.accepted };
         let result = self.inject("count", "read sockets", "hidepid").map(|()| found);
         Input::Counted { op, result }
+    }
+
+    fn count_requests(&mut self, op: OpId) -> Input {
+        let running = RunningRequests {
+            n_recent: self.fails("recent-request").into(),
+            n_slow: self.fails("slow-request").into(),
+        };
+        let answers = QuiesceAnswers { running, is_complete: !self.fails("silent-node") };
+        Input::Quiesced { op, answers }
     }
 
     /// Fails as the engine's operation `op` while failures of this kind are left.
