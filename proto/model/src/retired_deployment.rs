@@ -154,7 +154,7 @@ pub enum RetiredTask {
     SetAside,
     Return,
     Erase,
-    /// Like `Erase`, in the place of an unfinished rename. The anonymous volumes go under both names.
+    /// Like `Erase`, for files that may have their plain names. The anonymous volumes go under both names.
     EraseUnmoved,
 }
 

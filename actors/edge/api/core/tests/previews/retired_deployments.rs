@@ -176,6 +176,30 @@ fn the_scheduler_has_it_erased_and_then_drops_its_record() {
 }
 
 #[test]
+fn a_purge_keeps_containers_of_the_name_from_a_node_until_its_anonymous_volumes_are_gone() {
+    for is_just_recovered in [false, true] {
+        let mut world = month_old();
+        if is_just_recovered {
+            retire(&mut world);
+            world.is_reporting = false;
+            recover(&mut world, "@local", SITE);
+            finish_tasks(&mut world);
+            world.is_reporting = true;
+        }
+        assert!(world.state.retired_deployments.is_empty());
+        world.send(Command::Delete { deployment: shop(), volumes: true, purge: true }).unwrap();
+        world.settle();
+        let task_of = |world: &World, node: &str| {
+            world.state.task_before_start(&shop(), &node.into()).map(|pending| pending.task)
+        };
+        assert_eq!(task_of(&world, "a"), Some(RetiredTask::EraseUnmoved), "{is_just_recovered}");
+        assert_eq!(task_of(&world, "b"), None);
+        finish_tasks(&mut world);
+        assert_eq!(task_of(&world, "a"), None);
+    }
+}
+
+#[test]
 fn an_erased_record_awaits_the_repositories_of_a_node_that_is_down() {
     let mut world = month_old();
     retire(&mut world);

@@ -174,14 +174,23 @@ pub(in crate::apply) fn erases_at_once(state: &State, deployment: &Deployment) -
 /// Erases all retired deployments and local backups of a name.
 pub(super) fn purge(tx: &mut Tx<'_>, name: &DeploymentName) {
     let mut records = Vec::from_iter(tx.state.retired_deployments_of(name).cloned());
-    if let Some(incarnation) = tx.state.incarnation_of(name)
+    let present = tx.state.incarnation_of(name);
+    if let Some(incarnation) = present
         && records.iter().all(|retired| retired.key.incarnation != incarnation)
     {
         let key = RetiredKey { deployment: name.clone(), incarnation };
         records.push(RetiredDeployment::new(key, tx.now, tx.now));
     }
-    for retired in records.iter().filter(|retired| retired.phase != RetiredPhase::Erased) {
-        erase(tx, retired);
+    for mut retired in records.into_iter().filter(|retired| retired.phase != RetiredPhase::Erased) {
+        // A runtime removes only the anonymous volumes that it has observed, and keeps those of a service
+        // that is declared again. Without a task, the next deployment of the name could mount them.
+        if present == Some(retired.key.incarnation)
+            && let Some(remains) = remains(tx.state, name, tx.now)
+        {
+            retired.services = remains.retired;
+            assign_nodes(tx.state, &mut retired);
+        }
+        erase(tx, &retired);
     }
     erase_repositories(tx.state, |key| key.deployment == *name);
     tx.mark_changed(name);
