@@ -21,6 +21,7 @@ use jaco_volumes_core::{
 use jaco_wire::agent::CopyAction;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -116,8 +117,10 @@ impl Node<'_> {
         match work {
             RetiredWork::Remove(volume) => self.remove(&volume.location()).await,
             RetiredWork::ReportGone(key, volumes) => {
-                let is_for_space = lock(&self.volumes.evicted_deployments).remove(&key);
-                self.report(key, RetiredReport::Gone { volumes, is_for_space }).await
+                let send = |is_for_space| {
+                    self.report(key.clone(), RetiredReport::Gone { volumes, is_for_space })
+                };
+                report_with_mark(&self.volumes.evicted_deployments, &key, send).await
             }
             RetiredWork::Perform(key, task) => match self.perform_task(&key, task).await {
                 Ok(volumes) => {
@@ -246,6 +249,21 @@ impl Node<'_> {
     }
 }
 
+/// Tells `send` whether volumes of `key` were erased for space, and keeps that mark if it fails. The mark
+/// is taken first, because an eviction during the report sets it for the next one.
+async fn report_with_mark<Sending: Future<Output = Result<(), Fault>>>(
+    evicted: &Mutex<BTreeSet<RetiredKey>>,
+    key: &RetiredKey,
+    send: impl FnOnce(bool) -> Sending,
+) -> Result<(), Fault> {
+    let is_for_space = lock(evicted).remove(key);
+    let sent = send(is_for_space).await;
+    if is_for_space && sent.is_err() {
+        lock(evicted).insert(key.clone());
+    }
+    sent
+}
+
 async fn list(engine: &Engine) -> Result<Vec<SetAsideVolume>, Fault> {
     engine.set_aside_volumes().await.map_err(engine_fault)
 }
@@ -328,4 +346,28 @@ async fn evict(volumes: &Volumes, engine: &Engine) -> Result<bool, Fault> {
         found.retain(|other| *other != volume);
     }
     result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::local_backup::Incarnation;
+    use std::future::ready;
+
+    #[tokio::test]
+    async fn the_mark_of_an_eviction_lasts_until_a_report_succeeds() {
+        let key = RetiredKey { deployment: "shop".into(), incarnation: Incarnation(1) };
+        let evicted = Mutex::new(BTreeSet::from([key.clone()]));
+        let refusal = || Err(Fault::new(ErrorCode::Conflict, "refused"));
+        let mut marks = Vec::new();
+        for result in [refusal(), Ok(()), refusal(), Ok(())] {
+            let is_accepted = result.is_ok();
+            let send = |is_for_space| {
+                marks.push(is_for_space);
+                ready(result)
+            };
+            assert_eq!(report_with_mark(&evicted, &key, send).await.is_ok(), is_accepted);
+        }
+        assert_eq!(marks, [true, true, false, false]);
+    }
 }
