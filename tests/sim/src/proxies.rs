@@ -4,7 +4,7 @@
 
 use crate::random::Random;
 use jaco_ingress_core::route_watch::{RouteWatch, Visits};
-use jaco_ingress_core::{Table, TableOrigin};
+use jaco_ingress_core::{RequestHolds, Table, TableOrigin};
 use jaco_kit_core::Mono;
 use jaco_proxy_core::{DaemonId, Hello, LAST_REQUESTS, Life, Pid, RetiredProxy, Status, surplus};
 use std::collections::BTreeMap;
@@ -26,6 +26,7 @@ pub(crate) struct Proxy {
     pub(crate) life: Life,
     pub(crate) table: Option<Table>,
     pub(crate) has_listeners: bool,
+    pub(crate) holds: RequestHolds,
     pub(crate) routes: RouteWatch,
     /// The time of the last round of `routes`.
     pub(crate) watched_at: Mono,
@@ -48,6 +49,7 @@ impl Proxies {
             life: Life::new(now),
             table: None,
             has_listeners: false,
+            holds: RequestHolds::default(),
             routes: RouteWatch::default(),
             watched_at: now,
             visits: Visits::default(),

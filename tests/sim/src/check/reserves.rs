@@ -5,8 +5,8 @@ use crate::event::HostId;
 use crate::world::World;
 use jaco_ingress_core::Endpoint;
 use jaco_model::NodeId;
-use jaco_model::entity::{Desired, Instance};
-use jaco_queries::preference_of;
+use jaco_model::entity::Instance;
+use jaco_queries::{preference_of, takes_requests};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -46,8 +46,7 @@ fn check_slots(endpoints: &[&Endpoint]) -> Result<(), String> {
 }
 
 fn is_usable(state: &State, instance: &Instance, from: &NodeId) -> bool {
-    instance.desired == Desired::Run
-        && instance.status.state.is_ready()
+    takes_requests(state, instance)
         && !instance.status.addresses.is_empty()
         && preference_of(state, &instance.node, from, &BTreeSet::new()).is_some()
 }

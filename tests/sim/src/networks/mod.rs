@@ -2,15 +2,18 @@
 //!
 //! `script` draws and causes the faults, `underlay` decides where packets arrive, and `own_address`
 //! stands in for the membership driver. `site` is the deployment, `visitors` use it, and `promises`
-//! has the invariants. In other scenarios, no address changes and no visitor comes.
+//! has the invariants. `planned_work` restarts the services before the first fault. In other
+//! scenarios, no address changes and no visitor comes.
 
 pub(crate) mod own_address;
+mod planned_work;
 mod promises;
 mod script;
 pub(crate) mod site;
 pub(crate) mod underlay;
 pub(crate) mod visitors;
 
+pub(crate) use planned_work::check_planned_stops;
 pub(crate) use promises::check_networks_settled;
 
 use crate::bug::Bug;
@@ -20,6 +23,7 @@ use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{Micros, SECOND};
 use crate::random::Random;
 use crate::world::{FOREVER, World};
+use planned_work::PlannedWork;
 use promises::Outage;
 use script::Script;
 use site::Site;
@@ -38,6 +42,8 @@ pub struct NetworkTally {
     pub n_due: u64,
     /// Restarts of a daemon on another address.
     pub n_adoptions: u64,
+    /// Checks of invariant 380 at which a proxy held its visitors.
+    pub n_held: u64,
 }
 
 /// The state of the scenario.
@@ -53,6 +59,7 @@ pub(crate) struct Networks {
     /// The proxies do not count the visits, and so depend on their probes.
     is_quiet: bool,
     pub(crate) site: Site,
+    work: PlannedWork,
     script: Script,
     next_visit: Micros,
     /// The hosts whose last visitor has failed.
@@ -76,6 +83,7 @@ impl Networks {
             has_names,
             is_quiet: random.chance(300),
             site: Site::draw(random),
+            work: if has_bug { PlannedWork::default() } else { PlannedWork::draw(random) },
             script,
             next_visit: 0,
             outages: BTreeMap::new(),
@@ -113,6 +121,7 @@ pub(crate) fn advance_networks(world: &mut World) {
         scenario.next_visit = world.now + VISIT_EVERY;
         promises::watch_site(world);
     }
+    check_planned_stops(world);
     script::advance_script(world);
     own_address::check_addresses(world);
 }

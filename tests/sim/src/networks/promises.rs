@@ -3,7 +3,7 @@
 //! The chaos phase lasts until the site has recovered, because the next phase sends commands.
 
 use super::visitors::{VisitError, visit};
-use super::{Networks, site, underlay};
+use super::{Networks, planned_work, site, underlay};
 use crate::event::HostId;
 use crate::host::Host;
 use crate::phase::Phase;
@@ -41,9 +41,12 @@ pub(super) struct Outage {
 
 /// Sends a visitor to each host, and checks both invariants.
 pub(super) fn watch_site(world: &mut World) {
-    for host in world.host_ids() {
-        let result = visit(world, host);
-        record_visit(world, host, result);
+    // A visit cannot wait for the end of a request hold.
+    if world.networks.as_ref().is_some_and(|scenario| !scenario.work.is_under_way()) {
+        for host in world.host_ids() {
+            let result = visit(world, host);
+            record_visit(world, host, result);
+        }
     }
     let listed = check_listed(world);
     world.require(listed.map_err(|what| format!("invariant 320: {what}")));
@@ -97,7 +100,8 @@ fn explanations(world: &World) -> Vec<Problem> {
     problems.into_iter().filter(|problem| EXPLANATIONS.contains(&problem.kind)).collect()
 }
 
-/// Starts the faults once the site serves, and ends the phase once it does so after the last one.
+/// Starts the planned work and then the faults, each once the site serves, and ends the phase once it
+/// does so after the last fault.
 fn await_recovery(world: &mut World) {
     let Some(scenario) = &world.networks else { return };
     let has_started = scenario.script.started_at.is_some();
@@ -108,6 +112,9 @@ fn await_recovery(world: &mut World) {
     match check_recovered(world, scenario) {
         Ok(()) if has_started => world.chaos_ends = world.now,
         Ok(()) => {
+            if planned_work::begin_next(world) {
+                return;
+            }
             let Some(scenario) = &mut world.networks else { return };
             scenario.script.started_at = Some(world.now);
         }

@@ -12,12 +12,13 @@ use jaco_model::command::Command;
 use jaco_model::spec::{DeploymentSpec, FailureAction, Healthcheck, HealthcheckTest};
 use jaco_model::{DeploymentName, Millis, ServiceName};
 use jaco_runtime_core::{ContainerFacts, PortTrial};
+use jaco_state::ServiceKey;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
 const DEPLOYMENT: &str = "site";
 pub(super) const DOMAIN: &str = "site.test";
-const WEB: &str = "web";
+pub(super) const WEB: &str = "web";
 pub(super) const DATABASE: &str = "db";
 
 /// The variable that makes `web` listen only on loopback.
@@ -49,6 +50,7 @@ impl Site {
         let key = ServiceName::from(WEB);
         let web = request.spec.services.get_mut(&key).expect("it has this service");
         web.update.failure_action = FailureAction::Rollback;
+        web.container.environment.insert("DATABASE_HOST".to_owned(), DATABASE.to_owned());
         // It passes wherever the program listens.
         web.container.healthcheck = Some(Healthcheck {
             test: HealthcheckTest::Shell("true".to_owned()),
@@ -69,6 +71,10 @@ impl Site {
         request.spec.volumes.insert(DATABASE.to_owned(), volume_spec(&name, DATABASE));
         with_route(request)
     }
+}
+
+pub(super) fn key_of(service: &str) -> ServiceKey {
+    (DeploymentName::from(DEPLOYMENT), ServiceName::from(service))
 }
 
 /// Applies the faulty version, unless the last attempt with it is still going on.

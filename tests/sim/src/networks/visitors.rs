@@ -47,7 +47,7 @@ fn load_page(world: &World, host: HostId) -> Result<(), VisitError> {
     result
 }
 
-fn endpoints(world: &World, host: HostId) -> Option<&[Endpoint]> {
+pub(super) fn endpoints(world: &World, host: HostId) -> Option<&[Endpoint]> {
     let proxy = world.host(host).proxies.running.values().find(|proxy| proxy.accepts())?;
     let table = proxy.table.as_ref()?;
     let route = table.virtual_hosts.host(DOMAIN)?.routes.best("/")?;

@@ -8,7 +8,7 @@ use crate::data_moves::SLOW_STOP;
 use crate::engine::{Engine, Mode, transient_error};
 use crate::event::{EngineOp, Event, HostId, Incarnation};
 use crate::hopeless::hopeless_reply;
-use crate::networks::site;
+use crate::networks::{check_planned_stops, site};
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::unfit::{self, Ailment};
 use crate::{backups, faults, moves, schedules, sites, standbys, sync, undos};
@@ -81,6 +81,7 @@ impl World {
         let fails = is_down || is_refused || self.random.chance(self.plan.engine_faults);
         check_engine_op(self, operation);
         let Done { input, event } = execute(self, host, &operation.effect, fails);
+        check_planned_stops(self);
         faults::lose_first_data_host(self, host);
         let is_connected = self.host(host).connection == operation.connection;
         if let Some((container, event)) = event {
@@ -272,7 +273,9 @@ fn execute(world: &mut World, host: HostId, effect: &Effect, fails: bool) -> Don
             let ports = listens.then_some(80).into_iter().collect();
             quiet(Input::PortsListed { op: *op, result: Ok(ports) })
         }
-        Effect::Probe { op, .. } => quiet(Input::Probed { op: *op, result: Ok(()) }),
+        Effect::Probe { op, .. } | Effect::PingPostgres { op, .. } => {
+            quiet(Input::Probed { op: *op, result: Ok(()) })
+        }
         Effect::Start { op, .. } if engine.mode == Mode::Down => {
             quiet(finished(*op, Err(failed(EngineFault::CONNECT))))
         }

@@ -4,6 +4,7 @@ use super::alerts::{send_alert, send_survey};
 use super::certificates::send_acme_request;
 use super::membership::membership_effect;
 use super::mesh::mesh_effect;
+use super::quiesce::quiesce_proxies;
 use super::{World, health, network_drivers};
 use crate::check::{self, check_answer, check_publication};
 use crate::entry::entry_effect;
@@ -45,7 +46,7 @@ impl World {
                 let delay = self.random.between(100, 50 * MILLI);
                 self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Raft(input))));
             }
-            Io::Runtime(effect) => self.send_engine_op(incarnation, effect),
+            Io::Runtime(effect) => runtime_effect(self, incarnation, effect),
             Io::AmendKillList(list) => self.amend_kill_list(host, now, list),
             Io::SetKillList(list) => self.set_kill_list(host, now, list),
             Io::Reply { call_id, index, result } => answer(self, host, call_id, index, result),
@@ -159,6 +160,15 @@ fn fatal(world: &mut World, host: HostId, _now: Now, error: &Error) {
     }
     world.kill(host);
     world.boot_later(host);
+}
+
+fn runtime_effect(world: &mut World, incarnation: Incarnation, effect: jaco_runtime_core::Effect) {
+    match effect {
+        jaco_runtime_core::Effect::Quiesce { op, nodes, call } => {
+            quiesce_proxies(world, incarnation.host, op, &nodes, &call);
+        }
+        other => world.send_engine_op(incarnation, other),
+    }
 }
 
 fn disk_delay(world: &mut World, host: HostId) -> Micros {

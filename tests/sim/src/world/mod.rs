@@ -18,6 +18,7 @@ mod membership;
 pub(crate) mod mesh;
 pub(crate) mod network_drivers;
 pub(crate) mod proxy_driver;
+mod quiesce;
 mod raft_transport;
 mod route_watch;
 

@@ -213,7 +213,9 @@ impl ProxyDriver {
             Step::Serve { pid, table, before } => {
                 let proxy = active(proxies, pid)?;
                 let delta = TableDelta::between(before.as_deref(), &table);
-                proxy.table = Some(delta.apply(&proxy.table.take().unwrap_or_default()));
+                let received = delta.apply(&proxy.table.take().unwrap_or_default());
+                proxy.holds.serve(now, &received);
+                proxy.table = Some(received);
                 proxy.record_contact(now, true);
                 controller.replied(u64::from(proxy.has_listeners));
             }

@@ -37,7 +37,7 @@ pub(super) fn watch_routes(world: &mut World, host: HostId) {
     }
 }
 
-fn serving_proxy(world: &mut World, host: HostId) -> Option<&mut Proxy> {
+pub(super) fn serving_proxy(world: &mut World, host: HostId) -> Option<&mut Proxy> {
     let pid = world.host(host).running()?.proxy.serving()?;
     world.host_mut(host).proxies.running.get_mut(&pid)
 }

@@ -72,8 +72,8 @@ fn rekey_seeds_pass_and_meet_what_their_invariants_are_about() {
 /// The first three have a new address, a broken path and lost addresses.
 #[test]
 fn network_seeds_pass_with_a_long_outage_and_an_adopted_address() {
-    let events: [fn(&NetworkTally) -> bool; 2] =
-        [|tally| tally.n_due > 0, |tally| tally.n_adoptions > 0];
+    let events: [fn(&NetworkTally) -> bool; 3] =
+        [|tally| tally.n_due > 0, |tally| tally.n_adoptions > 0, |tally| tally.n_held > 0];
     let seeds = Vec::from_iter(NETWORK_SEEDS.skip(2).take(24));
     let missed =
         missed_events(seeds.chunks(3), &events, |outcome, is_met| is_met(&outcome.networks));
