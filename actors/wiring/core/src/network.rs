@@ -177,8 +177,11 @@ impl EffectRouter {
         steps.push(deliver(Delivery::Netmesh(jaco_netmesh_core::Input::StateChanged(
             state.clone(),
         ))));
+        let me = &self.me.node;
         let is_remote = !force
-            && before.is_some_and(|before| state.has_same_neighbours(&before, &self.me.node));
+            && before.is_some_and(|before| {
+                state.has_same_neighbours(&before, me) && state.has_same_stops_near(&before, me)
+            });
         if !is_remote {
             steps.push(deliver(Delivery::Firewall(jaco_firewall_core::Input::StateChanged(
                 state.clone(),

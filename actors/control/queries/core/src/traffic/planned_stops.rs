@@ -13,12 +13,16 @@
 //! | restarts its container | if it was stopped in order, and has had no error since |
 //!
 //! Nothing here reads a clock. Whoever acts on it also applies [`MAX_HOLD`].
+//!
+//! Tested with the scheduler, in its `planned_stops.rs`.
 
 use crate::routed_ports;
 use jaco_model::database::Database;
-use jaco_model::entity::{Desired, Instance, InstanceState, Replica, RolloutState, Transition};
+use jaco_model::entity::{
+    Desired, Instance, InstanceState, InstanceStatus, Replica, RolloutState, Transition,
+};
 use jaco_model::request_hold::MAX_HOLD;
-use jaco_model::spec::{DeploymentSpec, PortMode, ServiceSpec};
+use jaco_model::spec::{DeploymentSpec, NetworkMode, PortMode, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, level};
 use jaco_state::{DataGroup, RestoreLock, State, shown_state};
 use std::collections::BTreeSet;
@@ -81,20 +85,28 @@ pub fn services_to_quiesce(state: &State, instance: &Instance) -> BTreeSet<Servi
 }
 
 /// Returns true for an instance that takes requests. A retired one does so until its node has quiesced
-/// the proxies, if nothing else would serve.
+/// the proxies, if nothing else would serve and that node is not down.
 pub fn takes_requests(state: &State, instance: &Instance) -> bool {
-    instance.status.state.is_ready()
-        && (instance.desired == Desired::Run || !services_to_quiesce(state, instance).is_empty())
+    match instance.desired {
+        Desired::Run => instance.status.state.is_ready(),
+        Desired::Stop => {
+            shown_state(state, instance).is_ready()
+                && !services_to_quiesce(state, instance).is_empty()
+        }
+    }
 }
 
 /// Returns true for a database that is away, and whose clients should wait instead of being refused: one
 /// refused login makes a pool such as PgBouncer fail all of its clients for a while. The member of a
-/// cluster is left out, because it may need calls from its peers to become ready.
+/// cluster is left out, because it may need calls from its peers to become ready. So is a database
+/// whose name does not resolve to a slot address of its own.
 pub fn delays_connections(state: &State, deployment: &DeploymentName, name: &ServiceName) -> bool {
     let Some(record) = state.current(deployment) else { return false };
     let Some(service) = record.spec.services.get(name) else { return false };
     is_away(state, deployment, name)
         && Database::of_server(&service.container).is_some()
+        && service.container.network_mode == NetworkMode::Networks
+        && !record.spec.manages_routes(service)
         && state.replicas_of(&(deployment.clone(), name.clone())).count() == 1
         && record.spec.peers_of(name).is_empty()
 }
@@ -122,7 +134,7 @@ fn has_ready_replica(state: &State, deployment: &DeploymentName, service: &Servi
 /// Returns true if another member of the service's cluster can stand in for it. A retired one does not
 /// count, or two members that stop together would each rely on the other.
 fn has_ready_peer(state: &State, spec: &DeploymentSpec, service: &ServiceName) -> bool {
-    spec.peers_of(service).into_iter().any(|peer| {
+    spec.peers_of(service).iter().any(|peer| {
         let key = (spec.name.clone(), peer.clone());
         let mut instances = state.instances_of_service(&key);
         instances.any(|own| own.desired == Desired::Run && shown_state(state, own).is_ready())
@@ -134,7 +146,8 @@ fn is_meant_to_serve(state: &State, name: &DeploymentName, service: &ServiceName
         return false;
     };
     record.spec.services.get(service).is_some_and(|spec| {
-        record.spec.job(spec).is_none()
+        deployment.deleting.is_none()
+            && record.spec.job(spec).is_none()
             && !state.is_stopped(name, service)
             && state.wanted_replicas(deployment, spec) != Some(0)
     })
@@ -149,24 +162,65 @@ fn is_expected_back(state: &State, replica: &Replica) -> bool {
     let Some(next) = wanted else {
         return departure.is_orderly && replica.waiting.as_ref().is_none_or(is_short_wait);
     };
+    // The node need not be down for that: it may have reported that the group has halted.
+    if awaits_takeover(state, next) {
+        return true;
+    }
+    let is_new = next.id != departure.instance.id;
+    let may_go_back = is_new && departure.is_orderly && is_rolling_out(state, replica);
     match shown_state(state, next) {
-        InstanceState::Lost => awaits_takeover(state, next),
-        InstanceState::Pending | InstanceState::Pulling | InstanceState::Starting => {
-            let is_new = next.id != departure.instance.id;
-            if next.status.fault.as_ref().is_none_or(is_short_wait) {
-                is_new || departure.is_orderly
-            } else {
-                is_new && departure.is_orderly && is_rolling_out(state, replica)
-            }
+        InstanceState::Pending | InstanceState::Pulling | InstanceState::Starting
+            if !has_failed_to_start(&next.status) =>
+        {
+            is_new || departure.is_orderly
         }
-        _ => false,
+        InstanceState::Pending
+        | InstanceState::Pulling
+        | InstanceState::Starting
+        | InstanceState::Degraded
+        | InstanceState::Failed => may_go_back,
+        InstanceState::Running
+        | InstanceState::Updating
+        | InstanceState::Draining
+        | InstanceState::Completed
+        | InstanceState::Lost
+        | InstanceState::Stopped => false,
     }
 }
 
-/// Returns true for the reasons that a start passes through when all goes well.
+/// Returns true for the reasons that an empty slot passes through when all goes well. That of a lock
+/// outlasts the lock until the scheduler's next pass.
 fn is_short_wait(reason: &Fault) -> bool {
-    let codes = [ErrorCode::DependsOnUnmet, ErrorCode::InUse, ErrorCode::QuorumLost];
-    codes.contains(&reason.code) || RestoreLock::is_reason(reason) || reason.awaits_deploy_backup()
+    matches!(reason.code, ErrorCode::DependsOnUnmet | ErrorCode::InUse)
+        || RestoreLock::is_reason(reason)
+        || reason.awaits_deploy_backup()
+}
+
+/// Returns true if an instance has an error, or its process has ended with one since it was last ready.
+/// The history counts, because a failing check of the next attempt replaces the fault of an exit.
+fn has_failed_to_start(status: &InstanceStatus) -> bool {
+    let steps = status.history.iter().rev().take_while(|step| !step.to.is_ready());
+    let exits = steps.filter(|step| step.from.has_process() && !step.to.has_process());
+    let mut faults = exits.filter_map(|step| step.fault.as_ref()).chain(&status.fault);
+    faults.any(|fault| !is_part_of_start(fault))
+}
+
+/// Returns true for the faults that a node may report during a start that succeeds.
+fn is_part_of_start(fault: &Fault) -> bool {
+    let codes = [
+        // The owner of a namespace has not started yet.
+        ErrorCode::DependsOnUnmet,
+        // The old container still has the data.
+        ErrorCode::InUse,
+        ErrorCode::IsolationUnavailable,
+        // The node has not taken up the lease yet.
+        ErrorCode::QuorumLost,
+        // The checks of a slow process fail, within its `start_limit`.
+        ErrorCode::Unhealthy,
+        // A switch has not been carried out on this node yet, or new code waits for a backup.
+        ErrorCode::VolumeWaiting,
+    ];
+    codes.contains(&fault.code)
 }
 
 fn is_rolling_out(state: &State, replica: &Replica) -> bool {
@@ -176,22 +230,23 @@ fn is_rolling_out(state: &State, replica: &Replica) -> bool {
     })
 }
 
-/// Returns true if the standby of a lost instance is being promoted, or will be within the hold.
-fn awaits_takeover(state: &State, lost: &Instance) -> bool {
+/// Returns true if the standby of an instance's data is being promoted, or will be within the hold.
+fn awaits_takeover(state: &State, instance: &Instance) -> bool {
     let is_imminent = |group: &DataGroup| {
         let open = state.open_operation(&group.key);
         if open.is_some_and(|open| open.as_standby_promotion().is_some()) {
             return true;
         }
-        let Some((lost, at)) = state.lost_primary(group).zip(state.auto_promotion_at(group)) else {
-            return false;
-        };
-        state.auto_obstacle(group).is_none() && at.since(lost.since).std() < MAX_HOLD
+        let Some(lost) = state.lost_primary(group) else { return false };
+        let end_of_hold = lost.since.after(MAX_HOLD.into());
+        state.auto_obstacle(group).is_none()
+            && state.auto_promotion_at(group).is_some_and(|at| at < end_of_hold)
     };
-    let groups = state.standbys_of(&lost.deployment).filter_map(|own| state.group(&own.group));
-    groups
-        .filter(|group| state.group_instances(group).iter().any(|own| own.id == lost.id))
-        .any(|group| is_imminent(&group))
+    let standbys = state.standbys_of(&instance.deployment);
+    let mut groups = standbys.filter_map(|standby| state.group(&standby.group));
+    groups.any(|group| {
+        is_imminent(&group) && state.group_instances(&group).iter().any(|own| own.id == instance.id)
+    })
 }
 
 /// The last time that a slot went out of service.
@@ -204,19 +259,25 @@ struct Departure<'a> {
 impl<'a> Departure<'a> {
     /// Returns `None` if the slot has never been ready, or if its process has completed.
     fn last_of(state: &'a State, replica: &'a Replica) -> Option<Departure<'a>> {
-        let present = state.instances_of(&replica.id).map(AsRef::as_ref);
-        let served = replica.past.iter().chain(present).filter(|own| own.status.was_ready());
+        let present = state.instances_of(&replica.id).map(Arc::as_ref);
+        let served = replica.past.iter().chain(present).filter(|own| {
+            own.status.state.is_ready() || last_change_of_readiness(&own.status).is_some()
+        });
         let instance = served.max_by_key(|own| own.id.generation)?;
-        // The state still has the last report of an instance that is lost, or retired.
-        let step = instance.status.history.iter().rfind(|step| step.from.is_ready());
-        let is_orderly = match step.filter(|_| !instance.status.state.is_ready()) {
-            None => true,
+        let is_orderly = match last_change_of_readiness(&instance.status) {
             Some(Transition { to: InstanceState::Completed, .. }) => return None,
             Some(Transition { to, fault, .. }) => {
-                use InstanceState::{Draining, Lost, Stopped};
-                fault.is_none() || matches!(to, Draining | Lost | Stopped)
+                // `Running` is the last step of an instance that is retired, or that a switch has
+                // ended without its node.
+                use InstanceState::{Draining, Lost, Running, Stopped};
+                fault.is_none() || matches!(to, Draining | Lost | Running | Stopped)
             }
+            None => true,
         };
         Some(Departure { instance, is_orderly })
     }
+}
+
+fn last_change_of_readiness(status: &InstanceStatus) -> Option<&Transition> {
+    status.history.iter().rfind(|step| step.from.is_ready() || step.to.is_ready())
 }

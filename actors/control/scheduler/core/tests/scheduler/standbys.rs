@@ -5,6 +5,7 @@ mod forecasts;
 mod kept;
 mod losses;
 mod places;
+mod planned_stops;
 mod plans;
 mod services;
 mod survival;

@@ -4,6 +4,7 @@ mod discarded;
 mod interruptions;
 mod kinds_of_data;
 
+use crate::world::availability::HELD_THROUGHOUT;
 use crate::world::{World, data, fault, shop, specs};
 use jaco_fixtures::data::{backup, change, group_key, report};
 use jaco_model::command::{Command, DataChange, DataReport, Reply, Rollback};
@@ -356,4 +357,14 @@ fn code_that_has_never_run_is_no_target() {
     deploy(&mut world, &[DB, FILES, "web image=4"]);
     assert!(refusal(&world, 3).message.contains("has never run"));
     assert_eq!(world.state.way_back(&shop(), None).unwrap().to, Revision(2));
+}
+
+#[test]
+fn each_service_is_away_from_its_stop_until_it_serves_the_old_revision() {
+    let mut world = deployed();
+    world.record_states();
+    undo(&mut world, None);
+    for service in ["db", "files", "web"] {
+        assert_eq!(world.availability(service), HELD_THROUGHOUT, "{service}");
+    }
 }

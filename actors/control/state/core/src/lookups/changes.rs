@@ -1,15 +1,16 @@
 //! Compares two states, so that a watcher can skip the work for what is unchanged.
 
 use crate::{State, last_apply_at};
+use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use jaco_model::NodeId;
 use jaco_model::entity::{Instance, Scope};
 use jaco_model::spec::DeploymentSpec;
+use jaco_model::{DeploymentName, NodeId};
 use std::sync::Arc;
 
 impl State {
-    /// Returns true if the inputs of mesh, firewall and DNS are unchanged. Compares pointers only,
-    /// so it may report a change where there is none.
+    /// Returns true if the inputs of mesh, firewall, DNS and ingress are unchanged. Compares pointers
+    /// only, so it may report a change where there is none.
     pub fn has_same_network(&self, other: &State) -> bool {
         self.ipam() == other.ipam()
             && self.nodes.ptr_eq(&other.nodes)
@@ -17,6 +18,12 @@ impl State {
             && self.revisions.ptr_eq(&other.revisions)
             && self.scopes.ptr_eq(&other.scopes)
             && self.blocks.ptr_eq(&other.blocks)
+            // These tell whether a service without a ready replica is expected back.
+            && self.deployments.ptr_eq(&other.deployments)
+            && self.replicas.ptr_eq(&other.replicas)
+            && self.rollouts.ptr_eq(&other.rollouts)
+            && self.data_operations.ptr_eq(&other.data_operations)
+            && self.standbys.ptr_eq(&other.standbys)
     }
 
     /// Returns true if the ACME entities and the deployments are unchanged. Compares pointers only,
@@ -90,4 +97,34 @@ impl State {
             && !scopes.any(is_local)
             && !self.instances_since(before).filter_map(|(old, new)| new.or(old)).any(is_neighbour)
     }
+
+    /// Returns true if the records that tell a planned stop, apart from instances and nodes, are
+    /// unchanged for the deployments with a network on `node`. The cost is proportional to the difference.
+    pub fn has_same_stops_near(&self, before: &State, node: &NodeId) -> bool {
+        let is_near = |name: &DeploymentName| {
+            self.current(name).is_none_or(|record| {
+                let mut scopes = record.spec.networks.keys().map(|key| record.spec.scope_of(key));
+                scopes.any(|scope| self.block(&scope, node).is_some())
+            })
+        };
+        let deployments = changed(&before.deployments, &self.deployments).map(|(name, _)| name);
+        let replicas = changed(&before.replicas, &self.replicas).map(|(_, slot)| &slot.deployment);
+        let rollouts = changed(&before.rollouts, &self.rollouts).map(|((name, _), _)| name);
+        let operations = changed(&before.data_operations, &self.data_operations)
+            .map(|(_, operation)| &operation.group.deployment);
+        let standbys = changed(&before.standbys, &self.standbys).map(|(key, _)| &key.deployment);
+        !deployments.chain(replicas).chain(rollouts).chain(operations).chain(standbys).any(is_near)
+    }
+}
+
+/// Returns the entries that were added, changed or removed.
+fn changed<'a, K: Ord + Clone, V: PartialEq + Clone>(
+    before: &'a OrdMap<K, V>,
+    after: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = (&'a K, &'a V)> {
+    before.diff(after).map(|item| match item {
+        DiffItem::Add(key, value)
+        | DiffItem::Remove(key, value)
+        | DiffItem::Update { new: (key, value), .. } => (key, value),
+    })
 }

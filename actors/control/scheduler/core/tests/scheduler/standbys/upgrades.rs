@@ -51,7 +51,7 @@ impl Cluster {
         self.world.send(Command::Apply(Box::new(request)))
     }
 
-    fn upgrade(&mut self) -> Result<Reply, Fault> {
+    pub(super) fn upgrade(&mut self) -> Result<Reply, Fault> {
         self.upgrade_to(upgraded(&self.spec))
     }
 

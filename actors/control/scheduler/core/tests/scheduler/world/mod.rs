@@ -1,5 +1,6 @@
 //! Test harness: one scheduler, the real state machine, simulated nodes and a manual clock.
 
+pub(crate) mod availability;
 pub(crate) mod data;
 pub(crate) mod moves;
 pub(crate) mod runs;
@@ -31,6 +32,8 @@ pub(crate) struct World {
     pub(crate) now: u64,
     /// Every command the scheduler proposed.
     pub(crate) commands: Vec<Command>,
+    /// The state after each command since [`World::record_states`].
+    states: Option<Vec<State>>,
     requests: u128,
 }
 
@@ -52,6 +55,7 @@ impl World {
             scheduler: Scheduler::new(Settings::default(), 1),
             now: 1_000,
             commands: Vec::new(),
+            states: None,
             requests: 0,
         };
         let mut init =
@@ -135,7 +139,11 @@ impl World {
         self.requests += 1;
         let envelope = fixtures::envelope(self.requests, self.clock().wall.0, "local", command);
         let index = self.state.applied_index + 1;
-        jaco_state::apply(&mut self.state, index, &envelope).result
+        let result = jaco_state::apply(&mut self.state, index, &envelope).result;
+        if let Some(states) = &mut self.states {
+            states.push(self.state.clone());
+        }
+        result
     }
 
     pub(crate) fn apply(&mut self, spec: DeploymentSpec) -> Result<Reply, Fault> {
@@ -206,11 +214,24 @@ impl World {
                 && instance.desired == Desired::Run;
             let is_changed = state != next || instance.status.container_id.is_none();
             if alive && is_changed && !stays {
+                self.report_state_between(&instance, next);
                 self.report(&instance.id, next, None, 0);
                 moved = true;
             }
         }
         moved
+    }
+
+    /// While states are recorded, a node also reports the state on the way to `next`.
+    fn report_state_between(&mut self, instance: &Instance, next: InstanceState) {
+        let between = match (instance.status.state, next) {
+            (InstanceState::Running, InstanceState::Stopped) => InstanceState::Draining,
+            (InstanceState::Pending, InstanceState::Running) => InstanceState::Starting,
+            _ => return,
+        };
+        if self.states.is_some() {
+            self.report(&instance.id, between, None, 0);
+        }
     }
 
     /// Returns true if the instance is a stop-first successor whose predecessor still exists.

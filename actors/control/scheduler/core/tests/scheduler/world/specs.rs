@@ -51,6 +51,7 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         "platform" => service.container.platform = Some(value.to_owned()),
         "joins" => service.container.network_mode = NetworkMode::Service(ServiceName::new(value)),
         "port" => service.ports.push(port(value.parse().expect("a port"), PortMode::Host)),
+        "visited" => service.ports.push(port(8080, PortMode::Ingress)),
         "volume" => mount(deployment, service, value),
         "device" => mount_device(deployment, service, value),
         "bind" => bind(service, value),

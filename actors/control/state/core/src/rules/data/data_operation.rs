@@ -78,7 +78,8 @@ impl State {
         self.lock_on(slot).map(|lock| lock.operation)
     }
 
-    pub(crate) fn lock_on(&self, slot: &ReplicaId) -> Option<RestoreLock<'_>> {
+    /// Returns the lock that keeps a slot stopped.
+    pub fn lock_on(&self, slot: &ReplicaId) -> Option<RestoreLock<'_>> {
         let replica = self.replicas.get(slot)?;
         let locks = self.restore_locks(&replica.deployment);
         if locks.is_empty() {
@@ -172,7 +173,7 @@ impl State {
 
 impl<'a> RestoreLock<'a> {
     /// Returns true for a fault that [`RestoreLock::reason`] has built.
-    pub(crate) fn is_reason(fault: &Fault) -> bool {
+    pub fn is_reason(fault: &Fault) -> bool {
         fault.locking_restore().or(fault.locking_move()).is_some()
     }
 
@@ -226,7 +227,7 @@ impl<'a> RestoreLock<'a> {
     }
 
     /// Returns true if the lock ends without a user's action or the return of a node.
-    pub(crate) fn makes_progress(&self) -> bool {
+    pub fn makes_progress(&self) -> bool {
         !self.operation.phase.has_ended() && self.state.is_alive(&self.operation.node)
     }
 
