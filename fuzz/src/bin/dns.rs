@@ -45,7 +45,9 @@ static ZONES: LazyLock<Zones> = LazyLock::new(|| {
     let containers = (0..40).map(container).collect();
     let deployments = [deployment.clone()].into();
     let networks = [(scope, Vec::new())].into();
-    let services = vec![ServiceEntry { deployment, name: "web".to_owned(), networks, ports }];
+    let name = "web".to_owned();
+    let delayed_addresses = [].into();
+    let services = vec![ServiceEntry { deployment, name, networks, delayed_addresses, ports }];
     let pool = "10.80.0.0/16".parse().ok();
     Zones::build(&ZoneInput { pool, ttl: 5, deployments, services, containers }, 1)
 });

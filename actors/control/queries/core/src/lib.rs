@@ -62,6 +62,7 @@ pub use follow::updates::{follow_secrets, is_backing_up_for, rolled_back_digests
 pub use jobs::progress::{has_only_global_replicas, last_job_success};
 pub use traffic::acme::{deployment_dns_provider, next_preflight_at, serving_wildcard};
 pub use traffic::acme_rate_limit::{LimitScope, domain_held_until};
+pub use traffic::connection_delays::ConnectionDelays;
 pub use traffic::entry::{
     EntryWait, entry_address, entry_address_status, entry_wait, obstacle_to_entry_move,
     own_entry_addresses, wanted_entry_records,

@@ -2,6 +2,7 @@
 
 pub(crate) mod acme;
 pub(crate) mod acme_rate_limit;
+pub(crate) mod connection_delays;
 pub(crate) mod entry;
 pub(crate) mod entry_candidates;
 pub(crate) mod entry_hosts;

@@ -3,13 +3,10 @@
 use crate::endpoint::Endpoint;
 use jaco_model::DeploymentName;
 use jaco_model::entity::{Replica, Scope};
-use jaco_model::spec::{DeploymentSpec, NetworkMode, Protocol, ServiceSpec};
+use jaco_model::spec::{DNS_ZONE as ZONE, DeploymentSpec, NetworkMode, Protocol, ServiceSpec};
 use jaco_model::suggest::closest;
 use jaco_state::State;
 use std::collections::BTreeSet;
-
-/// The zone under which every name of the cluster also exists.
-const ZONE: &str = "jaco.internal";
 
 /// The target of a name, as seen from one container.
 #[derive(Debug)]

@@ -88,6 +88,7 @@ impl DnsCore {
     /// Rebuilds the zones if their input has changed.
     fn refresh(&mut self) -> Vec<Effect> {
         let Some(state) = &self.state else { return Vec::new() };
+        self.facts.delays.update(state, &self.me, self.now.0);
         let input = zone_input(state, &self.me, &self.facts, self.settings.ttl);
         if self.served.as_deref() == Some(&input) {
             return Vec::new();
@@ -96,6 +97,17 @@ impl DnsCore {
         let zones = Zones::build(&input, self.serial);
         self.served = Some(zones.input().clone());
         vec![Effect::Serve(Arc::new(zones))]
+    }
+
+    fn run_timers(&mut self) -> Vec<Effect> {
+        let has_delay_ended = self.end_of_delay().is_some_and(|end| end <= self.now);
+        let mut effects = if has_delay_ended { self.refresh() } else { Vec::new() };
+        effects.extend(self.listeners.start_due(self.now, &mut self.ops));
+        effects
+    }
+
+    fn end_of_delay(&self) -> Option<Mono> {
+        self.facts.delays.deadline_ms().map(Mono)
     }
 }
 
@@ -106,17 +118,17 @@ impl Core for DnsCore {
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         self.now = now.mono;
         let mut effects = self.handle_input(input);
-        effects.extend(self.listeners.start_due(self.now, &mut self.ops));
+        effects.extend(self.run_timers());
         effects
     }
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
         self.now = now.mono;
-        self.listeners.start_due(self.now, &mut self.ops)
+        self.run_timers()
     }
 
     fn deadline(&self) -> Option<Mono> {
-        self.listeners.deadline()
+        self.listeners.deadline().into_iter().chain(self.end_of_delay()).min()
     }
 
     fn check_invariants(&self) {

@@ -7,7 +7,7 @@ use crate::zone_input::{Attachment, ContainerEntry, NamedPort, ServiceEntry, Zon
 use jaco_model::entity::{Block, Desired, Instance, InstanceState, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, PortSpec, ServiceSpec};
 use jaco_model::{DeploymentName, InstanceId, NodeId};
-use jaco_queries::{Preference, preference_of};
+use jaco_queries::{ConnectionDelays, Preference, preference_of};
 use jaco_state::{State, down_node_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -19,6 +19,7 @@ pub(crate) struct LocalFacts {
     pub(crate) suspects: BTreeSet<NodeId>,
     /// Addresses of local containers by network key, available before they reach the state.
     pub(crate) local_addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
+    pub(crate) delays: ConnectionDelays,
 }
 
 /// Returns the node's bridges by gateway address. Idle bridges are omitted: they are removed.
@@ -50,7 +51,7 @@ pub(crate) fn zone_input(state: &State, me: &NodeId, facts: &LocalFacts, ttl: u3
     for deployment in state.deployments.values() {
         let Some(record) = state.revision(&deployment.name, deployment.revision) else { continue };
         for service in record.spec.services.values() {
-            let entry = service_entry(&record.spec, service);
+            let entry = service_entry(state, facts, &record.spec, service);
             if entry.networks.keys().any(|scope| local.contains(scope)) {
                 input.services.push(entry);
             }
@@ -182,13 +183,39 @@ fn ports_of(ports: &[PortSpec]) -> Vec<NamedPort> {
     ports.iter().filter_map(named).collect()
 }
 
-fn service_entry(spec: &DeploymentSpec, service: &ServiceSpec) -> ServiceEntry {
+fn service_entry(
+    state: &State,
+    facts: &LocalFacts,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+) -> ServiceEntry {
     ServiceEntry {
         deployment: spec.name.clone(),
         name: service.name.to_string(),
         networks: aliases_of(spec, service),
+        delayed_addresses: delayed_addresses(state, facts, spec, service),
         ports: ports_of(&service.ports),
     }
+}
+
+/// A pool such as PgBouncer caches an empty answer, and fails all of its clients meanwhile.
+fn delayed_addresses(
+    state: &State,
+    facts: &LocalFacts,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+) -> BTreeMap<Scope, Ipv4Addr> {
+    let key = (spec.name.clone(), service.name.clone());
+    let mut addresses = BTreeMap::new();
+    if facts.delays.contains(&key)
+        && let Some(replica) = state.replicas_of(&key).next()
+    {
+        for scope in scopes_of(spec, service) {
+            let slot = (key.clone(), scope.clone(), replica.slot.clone());
+            addresses.extend(state.slot_addresses.get(&slot).map(|slot| (scope, slot.address)));
+        }
+    }
+    addresses
 }
 
 fn container_entry(

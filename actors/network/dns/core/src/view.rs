@@ -5,13 +5,10 @@ use crate::tlds::is_top_level;
 use crate::zone_input::{ContainerEntry, NamedPort, ServiceEntry};
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
-use jaco_model::spec::Protocol;
+use jaco_model::spec::{DNS_ZONE as ZONE, Protocol};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-
-/// The suffix under which every internal name also exists.
-pub(crate) const ZONE: &str = "jaco.internal";
 
 /// The records visible to those containers of a deployment that have the same set of networks.
 #[derive(Debug)]
@@ -43,13 +40,14 @@ impl View {
     pub(crate) fn build<'d>(
         deployment: &DeploymentName,
         scopes: &BTreeSet<&Scope>,
+        uses_slots: bool,
         services: impl Iterator<Item = &'d ServiceEntry>,
         containers: impl Iterator<Item = &'d ContainerEntry>,
     ) -> View {
         let mut names =
             ViewBuilder { deployment, own: BTreeMap::new(), other_deployments: BTreeMap::new() };
         for service in services {
-            names.add_service(service, scopes);
+            names.add_service(service, scopes, uses_slots);
         }
         let mut pointers = BTreeMap::new();
         for container in containers {
@@ -86,7 +84,7 @@ struct ViewBuilder<'d> {
 
 impl ViewBuilder<'_> {
     /// Creates the names of a service, which exist even if it has no replica.
-    fn add_service(&mut self, service: &ServiceEntry, scopes: &BTreeSet<&Scope>) {
+    fn add_service(&mut self, service: &ServiceEntry, scopes: &BTreeSet<&Scope>, uses_slots: bool) {
         let shared = service.networks.iter().filter(|(scope, _)| scopes.contains(scope));
         let aliases: BTreeSet<&str> =
             shared.flat_map(|(_, names)| names).map(String::as_str).collect();
@@ -97,6 +95,17 @@ impl ViewBuilder<'_> {
             }
         }
         self.add(&format!("tasks.{}", service.name), &service.deployment, |_| {});
+        for (scope, address) in &service.delayed_addresses {
+            if !uses_slots || !scopes.contains(scope) {
+                continue;
+            }
+            let aliases = service.networks.get(scope).into_iter().flatten();
+            for name in aliases.chain([&service.name]) {
+                self.add(name, &service.deployment, |records| {
+                    records.addresses.insert(*address);
+                });
+            }
+        }
     }
 
     fn add_container(

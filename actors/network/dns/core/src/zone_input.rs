@@ -47,6 +47,10 @@ pub struct ServiceEntry {
     /// The networks of the service, with its aliases in each.
     #[serde(with = "pairs")]
     pub networks: BTreeMap<Scope, Vec<String>>,
+    /// The slot addresses to which its names resolve even without a container, while the firewall
+    /// delays the connections to them.
+    #[serde(with = "pairs")]
+    pub delayed_addresses: BTreeMap<Scope, Ipv4Addr>,
     pub ports: Vec<NamedPort>,
 }
 

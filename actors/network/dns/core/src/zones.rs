@@ -1,9 +1,9 @@
 //! The lookup tables, computed once per relevant change of the state.
 //!
-//! Each local container belongs to one [`View`], determined by its deployment and its set of
-//! networks, so there are about as many views as services. A view holds every form of every visible
-//! name, with only the addresses in the view's networks. This enforces isolation: an address in any
-//! other network is not in the table.
+//! Each local container belongs to one [`View`], determined by its deployment, its set of
+//! networks, and whether it can use slot addresses. So there are about as many views as services. A view
+//! holds every form of every visible name, with only the addresses in the view's networks. This enforces
+//! isolation: an address in any other network is not in the table.
 
 use crate::name::{Key, key};
 use crate::settings::TTL_MAX;
@@ -60,7 +60,7 @@ impl Default for Zones {
 impl Zones {
     /// Builds the zones. `serial` is the SOA serial and should increase with each build.
     pub fn build(input: &ZoneInput, serial: u32) -> Zones {
-        let mut views: BTreeMap<(&DeploymentName, BTreeSet<&Scope>), Arc<View>> = BTreeMap::new();
+        let mut views: BTreeMap<_, Arc<View>> = BTreeMap::new();
         let mut lists: BTreeMap<&[SocketAddr], Arc<[SocketAddr]>> = BTreeMap::new();
         let mut sources = BTreeMap::new();
         let by_scope = ScopeIndex::of(input);
@@ -73,9 +73,11 @@ impl Zones {
                 continue;
             }
             let scopes: BTreeSet<&Scope> = container.networks.keys().collect();
-            let view = views
-                .entry((&container.deployment, scopes.clone()))
-                .or_insert_with(|| Arc::new(by_scope.view(&container.deployment, &scopes)));
+            let uses_slots = !container.needs_direct_addresses;
+            let view =
+                views.entry((&container.deployment, scopes.clone(), uses_slots)).or_insert_with(
+                    || Arc::new(by_scope.view(&container.deployment, &scopes, uses_slots)),
+                );
             let forwarders = (!container.forwarders.is_empty()).then(|| {
                 let list = lists.entry(&container.forwarders);
                 list.or_insert_with(|| Arc::from(container.forwarders.as_slice())).clone()
@@ -173,7 +175,12 @@ impl<'d> ScopeIndex<'d> {
         ScopeIndex { input, services, containers }
     }
 
-    fn view(&self, deployment: &DeploymentName, scopes: &BTreeSet<&Scope>) -> View {
+    fn view(
+        &self,
+        deployment: &DeploymentName,
+        scopes: &BTreeSet<&Scope>,
+        uses_slots: bool,
+    ) -> View {
         let find = |index: &BTreeMap<&Scope, Vec<usize>>| -> BTreeSet<usize> {
             scopes.iter().filter_map(|scope| index.get(*scope)).flatten().copied().collect()
         };
@@ -182,6 +189,7 @@ impl<'d> ScopeIndex<'d> {
         View::build(
             deployment,
             scopes,
+            uses_slots,
             services.map(|at| &self.input.services[at]),
             containers.map(|at| &self.input.containers[at]),
         )

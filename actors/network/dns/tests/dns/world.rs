@@ -68,6 +68,7 @@ pub(crate) fn zones(forwarders: &[SocketAddr]) -> Arc<Zones> {
         deployment: DeploymentName::new("webshop"),
         name: "web".to_owned(),
         networks: [(scope.clone(), Vec::new())].into(),
+        delayed_addresses: [].into(),
         ports: Vec::new(),
     };
     let zone_input = ZoneInput {

@@ -28,7 +28,7 @@ const PROBE_PORT: u16 = 7001;
 pub(crate) const METADATA: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
 
 /// Drop reasons. Each has a named counter.
-pub(crate) const REASONS: [&str; 11] = [
+pub(crate) const REASONS: [&str; 12] = [
     "control",
     "cross_scope",
     "foreign_in",
@@ -37,6 +37,7 @@ pub(crate) const REASONS: [&str; 11] = [
     "invalid",
     "leak",
     "metadata",
+    "planned_stop",
     "public",
     "spoof",
     "v6",
@@ -212,7 +213,12 @@ fn nat_pre(policy: &Policy) -> Vec<Rule> {
         .bridge(In)
         .map_lookup(&[KeyPart::Address(Destination)], sets::SLOT_TARGETS);
     let to_slot = if policy.may_write_headers { to_slot.tag() } else { to_slot };
-    vec![to_slot.translate(Destination)]
+    // A NAT chain sees only the first packet of a connection. A missing target would not do: without
+    // a tunnel the pool's route is unreachable, and the client would get an ICMP error.
+    let delayed = RuleBuilder::ipv4()
+        .bridge(In)
+        .in_set(&[KeyPart::Address(Destination)], sets::DELAYED_SLOTS);
+    vec![delayed.drop("planned_stop"), to_slot.translate(Destination)]
 }
 
 /// Source NAT. Traffic between the containers' own addresses keeps its source.

@@ -337,15 +337,15 @@ impl FirewallCore {
         self.not_before = now.plus(self.backoff.next_delay());
     }
 
-    /// Recomputes the desired ruleset once the debounce period has ended. The first policy is not
-    /// debounced.
+    /// Recomputes the desired ruleset once the debounce period or a delay of connections has ended.
+    /// The first policy is not debounced.
     fn refresh_policy(&mut self, now: Mono) {
         let Settings { debounce, debounce_max, .. } = self.settings;
         let is_first = self.desired.is_none();
-        let is_due = self.pending.due(debounce, debounce_max).is_some_and(|due| due <= now);
-        if is_due || is_first {
+        let times = [self.pending.due(debounce, debounce_max), self.source.deadline()];
+        if is_first || times.into_iter().flatten().any(|due| due <= now) {
             self.pending.clear();
-            let Some(policy) = self.source.current() else { return };
+            let Some(policy) = self.source.current(now) else { return };
             // Before the write, after which the entries that name the clients are deleted.
             self.flows.add(self.source.take_given_up(&policy));
             if self.desired.as_ref().is_none_or(|(known, _)| *known != policy) {
@@ -459,7 +459,8 @@ impl Core for FirewallCore {
         let operation =
             if can_start { self.next_due().into_iter().chain(next_read).min() } else { None };
         let report = self.repairs.due(self.settings.report_every);
-        [exposed, operation, report, self.flows.due()].into_iter().flatten().min()
+        let times = [exposed, operation, report, self.flows.due(), self.source.deadline()];
+        times.into_iter().flatten().min()
     }
 
     fn check_invariants(&self) {

@@ -31,6 +31,9 @@ pub struct Policy {
     pub egress_exceptions: BTreeSet<Ipv4Addr>,
     /// DNAT map from slot address to container address.
     pub slot_targets: BTreeMap<Ipv4Addr, Ipv4Addr>,
+    /// Slot addresses to which new connections are dropped without an answer, so that their clients try
+    /// again. Established connections go on.
+    pub delayed_slots: BTreeSet<Ipv4Addr>,
     /// SNAT map from (output bridge, container address) to the container's slot address.
     pub slot_sources: BTreeMap<(String, Ipv4Addr), Ipv4Addr>,
     /// Host addresses of all nodes; they are outside the pool.
@@ -86,6 +89,7 @@ impl Policy {
             cross_network: BTreeSet::new(),
             egress_exceptions: BTreeSet::new(),
             slot_targets: BTreeMap::new(),
+            delayed_slots: BTreeSet::new(),
             slot_sources: BTreeMap::new(),
             node_addresses: BTreeSet::new(),
             published_tcp: BTreeSet::new(),

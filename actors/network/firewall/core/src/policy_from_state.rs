@@ -6,7 +6,7 @@ use crate::settings::Options;
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, InstanceState, Node, Scope};
 use jaco_model::spec::{NetworkMode, PortMode, PortSpec, Protocol};
-use jaco_queries::{LocalAddresses, addresses_by_scope, is_reachable};
+use jaco_queries::{ConnectionDelays, LocalAddresses, addresses_by_scope, is_reachable};
 use jaco_state::{State, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -20,6 +20,7 @@ pub(crate) fn policy(
     me: &NodeId,
     local_addresses: &LocalAddresses,
     suspects: &BTreeSet<NodeId>,
+    delays: &ConnectionDelays,
     options: &Options,
 ) -> Option<Policy> {
     let plan = state.cluster.as_ref()?.ipam?;
@@ -53,6 +54,7 @@ pub(crate) fn policy(
     Some(Policy {
         slot_sources: slot_sources(state, me, in_use),
         slot_targets,
+        delayed_slots: delayed_slots(state, delays),
         block_lengths,
         cross_bridge,
         cross_network,
@@ -74,6 +76,12 @@ pub(crate) fn policy(
         may_write_headers: options.may_write_headers,
         ..Policy::closed(plan.pool.into(), plan.mesh_range().into())
     })
+}
+
+fn delayed_slots(state: &State, delays: &ConnectionDelays) -> BTreeSet<Ipv4Addr> {
+    let slots = state.slot_addresses.iter();
+    let delayed = slots.filter(|((service, ..), _)| delays.contains(service));
+    delayed.map(|(_, slot)| slot.address).collect()
 }
 
 fn entry_address(state: &State) -> Option<Ipv4Addr> {

@@ -5,8 +5,9 @@ use crate::given_up::GivenUp;
 use crate::policy::Policy;
 use crate::policy_from_state;
 use crate::settings::Options;
+use jaco_kit_core::Mono;
 use jaco_model::NodeId;
-use jaco_queries::LocalAddresses;
+use jaco_queries::{ConnectionDelays, LocalAddresses};
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ pub(crate) struct PolicySource {
     me: NodeId,
     options: Options,
     given_up: GivenUp,
+    delays: ConnectionDelays,
     pub(crate) latest: Option<Latest>,
 
     pub(crate) local_addresses: LocalAddresses,
@@ -35,6 +37,7 @@ impl PolicySource {
             me,
             options,
             given_up: GivenUp::default(),
+            delays: ConnectionDelays::default(),
             latest: None,
             local_addresses: LocalAddresses::new(),
             suspects: BTreeSet::new(),
@@ -49,15 +52,24 @@ impl PolicySource {
         }
     }
 
+    /// Returns the time at which the policy changes without a new input.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.delays.deadline_ms().map(Mono)
+    }
+
     /// Computes the policy; `None` until the cluster has a pool.
-    pub(crate) fn current(&self) -> Option<Arc<Policy>> {
+    pub(crate) fn current(&mut self, now: Mono) -> Option<Arc<Policy>> {
         match self.latest.as_ref()? {
             Latest::State(state) => {
-                let PolicySource { me, local_addresses, suspects, options, .. } = self;
-                policy_from_state::policy(state, me, local_addresses, suspects, options)
+                self.delays.update(state, &self.me, now.0);
+                let PolicySource { me, local_addresses, suspects, delays, options, .. } = &*self;
+                policy_from_state::policy(state, me, local_addresses, suspects, delays, options)
                     .map(Arc::new)
             }
-            Latest::Policy(policy) => Some(Arc::clone(policy)),
+            Latest::Policy(policy) => {
+                self.delays = ConnectionDelays::default();
+                Some(Arc::clone(policy))
+            }
         }
     }
 }

@@ -16,6 +16,7 @@ pub const PUBLISHED_UDP: &str = "published_udp";
 pub(crate) const PRIVATE_TCP: &str = "private_tcp";
 pub(crate) const HOST_PORTS: &str = "host_ports";
 
+pub(crate) const DELAYED_SLOTS: &str = "delayed_slots";
 pub(crate) const SLOT_TARGETS: &str = "slot_targets";
 pub(crate) const SLOT_SOURCES: &str = "slot_sources";
 
@@ -90,6 +91,7 @@ pub(crate) fn build(policy: &Policy, lengths: &[u8]) -> BTreeMap<String, Set> {
     let addresses = |from: &BTreeSet<std::net::Ipv4Addr>| {
         from.iter().map(|address| address.octets().to_vec()).collect()
     };
+    add(DELAYED_SLOTS, &[Field::Address], addresses(&policy.delayed_slots));
     add(EGRESS_EXCEPTIONS, &[Field::Address], addresses(&policy.egress_exceptions));
     add(NODE_ADDR, &[Field::Address], addresses(&policy.node_addresses));
     let ports =

@@ -140,3 +140,33 @@ fn silent_connections_to_a_given_up_container_are_reset_and_others_stay() {
     server.write_all(b"x").unwrap();
     assert_eq!(client.read(&mut [0]).unwrap(), 1);
 }
+
+#[test]
+fn a_delayed_slot_answers_no_new_connection_and_keeps_the_open_ones() {
+    let topology = Topology::new();
+    let neighbour = neighbour(&topology);
+    let mut policy = with_slots();
+    let mut firewall = topology.host.run(|| TestShell::start(&with_slots()));
+    let listener = neighbour.run(|| TcpListener::bind((NEIGHBOUR.0, ECHO)).unwrap());
+    let connect = |limit: Duration| {
+        let to = (ip(NEIGHBOUR.1), ECHO).into();
+        topology.a.run(move || TcpStream::connect_timeout(&to, limit))
+    };
+    let mut client = connect(TIMEOUT).unwrap();
+    let (mut server, _) = listener.accept().unwrap();
+    server.set_read_timeout(Some(TIMEOUT)).unwrap();
+
+    // A node without a tunnel would answer a packet for an untranslated address with an ICMP error.
+    topology.host.ip("route replace unreachable 10.80.0.0/12");
+    policy.slot_targets.remove(&ip(NEIGHBOUR.1));
+    policy.delayed_slots.insert(ip(NEIGHBOUR.1));
+    firewall.enforce(&policy);
+    assert_eq!(connect(Duration::from_millis(500)).unwrap_err().kind(), ErrorKind::TimedOut);
+    let to = format!("{}:{ECHO}", NEIGHBOUR.1);
+    assert_eq!(topology.send(&topology.a, A.0, &to).unwrap_err(), ["planned_stop"]);
+    client.write_all(b"x").unwrap();
+    assert_eq!(server.read(&mut [0]).unwrap(), 1);
+
+    firewall.enforce(&with_slots());
+    connect(TIMEOUT).unwrap();
+}

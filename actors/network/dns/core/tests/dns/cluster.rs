@@ -1,5 +1,7 @@
 //! Tests the core against a real state: two nodes, and two deployments that share a network.
 
+mod delays;
+
 use crate::world::resolve;
 use jaco_dns_core::{DnsCore, Effect, Input, Settings, Zones};
 use jaco_fixtures as fixtures;

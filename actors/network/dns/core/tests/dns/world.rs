@@ -55,6 +55,7 @@ pub(crate) fn service(name: &str, networks: &[&str]) -> ServiceEntry {
         deployment: DeploymentName::new(deployment),
         name: name.to_owned(),
         networks: networks.iter().map(|network| (scope(network), Vec::new())).collect(),
+        delayed_addresses: [].into(),
         ports: Vec::new(),
     }
 }

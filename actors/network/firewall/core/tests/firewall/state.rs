@@ -7,7 +7,7 @@ use jaco_fixtures as fixtures;
 use jaco_model::command::Command;
 use jaco_model::entity::{Block, InstanceState, Ipam, Node, NodeFacts, Scope};
 use jaco_model::spec::{NetworkSpec, PortMode, PortSpec, Protocol, ServiceSpec};
-use jaco_model::{DeploymentName, NodeId, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, WallMs, level};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -209,7 +209,7 @@ fn a_port_of_the_engine_becomes_private_without_a_new_container() {
     assert!(policy_of(state.clone()).unwrap().private_tcp.is_empty());
     let hashes = state.current(&"shop".into()).unwrap().hashes.clone();
 
-    Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::PRIVATE_PORTS;
+    Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = level::PRIVATE_PORTS;
     let envelope = fixtures::envelope(4, fixtures::START + 4, "local", with_ports(true));
     jaco_state::apply(&mut state, 4, &envelope).result.unwrap();
     assert_eq!(state.current(&"shop".into()).unwrap().hashes, hashes);
@@ -269,7 +269,7 @@ fn the_entry_counts_as_an_address_of_each_node() {
     apply.spec.services.values_mut().for_each(|service| service.ports = vec![at_entry(8080)]);
     let mut state = state(vec![init(Some(Ipam::default())), Command::Apply(apply)]);
     assert!(policy_of(state.clone()).unwrap().published_tcp.is_empty());
-    Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::FLOOR;
+    Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = level::FLOOR;
     let set = [("entry.address".to_owned(), "192.168.7.50".to_owned())].into();
     let command = Command::ChangeSettings { set, remove: [].into() };
     let envelope = fixtures::envelope(3, fixtures::START + 3, "local", command);
@@ -277,4 +277,81 @@ fn the_entry_counts_as_an_address_of_each_node() {
     let policy = policy_of(state).unwrap();
     assert!(policy.node_addresses.contains(&ip("192.168.7.50")), "control ports are closed there");
     assert_eq!(policy.published_tcp, [8080].into());
+}
+
+/// A core that follows the reports of a database with one replica.
+struct ReportedDatabase {
+    world: World,
+    commands: Vec<Command>,
+}
+
+impl ReportedDatabase {
+    fn running() -> ReportedDatabase {
+        let mut node = node("n-1", "192.168.7.1");
+        node.facts.version = level::first_version(level::FLOOR);
+        let Command::Apply(mut apply) = apply_command() else { panic!("not an apply") };
+        for service in apply.spec.services.values_mut() {
+            service.container.image = "postgres:17".to_owned();
+        }
+        let commands = vec![
+            fixtures::init("c0ffee", node, Some(Ipam::default())),
+            Command::raise_level(level::FLOOR),
+            Command::Apply(apply),
+            place(),
+        ];
+        let mut database = ReportedDatabase { world: World::new(), commands };
+        database.report(InstanceState::Running, None);
+        database.world.run(1_000);
+        database
+    }
+
+    /// Sends the state with this report, and waits for 20 ms.
+    fn report(&mut self, reported: InstanceState, fault: Option<Fault>) {
+        let id = "shop-web-0.g1".parse().unwrap();
+        let mut report = fixtures::instance_report(id, reported, WallMs(2));
+        report.fault = fault;
+        report.addresses.insert("_default".to_owned(), "10.90.0.2".to_owned());
+        let node = NodeId::from("n-1");
+        self.commands.push(Command::Report { node, instances: vec![report], volumes: Vec::new() });
+        self.world.step(Input::StateChanged(Arc::new(state(self.commands.clone()))));
+        self.world.run(20);
+    }
+
+    fn is_delayed(&self) -> bool {
+        !self.world.table.as_ref().unwrap().sets["delayed_slots"].elements.is_empty()
+    }
+}
+
+#[test]
+fn new_connections_to_a_database_wait_until_it_is_ready_and_open_ones_stay() {
+    let mut database = ReportedDatabase::running();
+    assert!(!database.is_delayed());
+    let n_ended = database.world.ended.len();
+    let n_reports = database.world.reports.len();
+    for unready in [InstanceState::Pending, InstanceState::Starting] {
+        database.report(unready, None);
+        assert!(database.is_delayed(), "{unready:?}");
+    }
+    database.report(InstanceState::Running, None);
+    assert!(!database.is_delayed());
+    assert_eq!(database.world.ended.len(), n_ended);
+    assert_eq!(database.world.reports.len(), n_reports, "isolation stays available");
+
+    database.report(InstanceState::Pending, Some(Fault::new(ErrorCode::ContainerExited, "crash")));
+    assert!(!database.is_delayed());
+}
+
+#[test]
+fn a_delay_ends_after_thirty_seconds_without_a_new_state() {
+    let mut database = ReportedDatabase::running();
+    database.report(InstanceState::Pending, None);
+    database.world.run(29_900);
+    assert!(database.is_delayed());
+    database.world.run(200);
+    assert!(!database.is_delayed());
+    database.report(InstanceState::Starting, None);
+    assert!(!database.is_delayed(), "the same stop begins no other delay");
+    database.report(InstanceState::Running, None);
+    database.report(InstanceState::Pending, None);
+    assert!(database.is_delayed(), "the next stop does");
 }
