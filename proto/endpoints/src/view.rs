@@ -42,6 +42,7 @@ mod run;
 mod standby;
 mod status;
 mod token;
+mod visitors;
 mod volume;
 mod volume_backup;
 mod work;
@@ -110,6 +111,7 @@ pub use run::{RunRequest, ScheduleRequest};
 pub use standby::{FailoverMode, StandbyState, StandbyView, SyncView};
 pub use status::{ClosedPortRow, DeploymentRow, RolloutState, RolloutView, StatusView};
 pub use token::{CaView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView};
+pub use visitors::VisitorsView;
 pub use volume::{AdoptVolumeRequest, CopyRole, RemovedVolumeView, UnsavedFiles, VolumeView};
 pub use volume_backup::{
     AcknowledgedView, AddedTargetView, CaptureMethod, DataGroupView, DataGroupsView, ExportView,

@@ -17,6 +17,7 @@ pub(crate) mod standbys;
 mod table;
 mod tone;
 pub(crate) mod unified_diff;
+pub(crate) mod visitors;
 mod width;
 pub(crate) mod work;
 

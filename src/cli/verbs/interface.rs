@@ -181,6 +181,7 @@ fn preview(fill: Fill) -> PreviewView {
         backup: fill.make(),
         left_out: fill.make(),
         undo: fill.make(),
+        visitors: fill.make(),
     }
 }
 

@@ -17,10 +17,13 @@ pub(crate) fn confirm_switch(globals: &Globals, failure: &Failure) -> Result<boo
     let Some(question) = failure.fault().filter(|fault| fault.asks_to_accept_switch()) else {
         return Ok(false);
     };
+    let visitors = question.visitors().unwrap_or_default().lines();
     if globals.yes {
         notice(globals, &question.message);
+        visitors.for_each(|sentence| notice(globals, sentence));
     } else if has_terminal() {
-        require_yes(&format!("{}. Continue?", question.message))?;
+        let sentences = String::from_iter(visitors.flat_map(|sentence| [" ", sentence]));
+        require_yes(&format!("{}.{sentences} Continue?", question.message))?;
     } else {
         return Err(question.clone().with("hint", "nothing was changed; --yes agrees").into());
     }

@@ -56,6 +56,9 @@ pub struct MovePlanView {
     /// The move that is already in progress. The request then starts no other, and measures nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub in_progress: Option<OperationView>,
+    /// The effect on visitors, if they notice any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub visitors: Vec<super::VisitorsView>,
 }
 
 /// A volume or host directory that moves.

@@ -155,6 +155,9 @@ pub struct PreviewView {
     /// Omitted unless a rollback takes the data of a deploy back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<super::PlannedUndo>,
+    /// The effect on visitors, if they notice any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub visitors: Vec<super::VisitorsView>,
 }
 
 /// The data that a project would keep on one node, with one standby and one backup.
@@ -284,6 +287,9 @@ pub struct AppliedView {
     /// The work other than replicas that the request ends or leaves going.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub work: Vec<WorkView>,
+    /// The effect of the rollout on visitors, if they notice any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub visitors: Vec<super::VisitorsView>,
 }
 
 /// The automatic rollback of a failed rollout.
@@ -460,4 +466,7 @@ pub struct RestartedView {
     /// The changes to data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
+    /// The effect on visitors, if they notice any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub visitors: Vec<super::VisitorsView>,
 }

@@ -44,6 +44,9 @@ pub struct DrainPlanView {
     pub work: Vec<WorkView>,
     /// With `force`, the data that cannot move.
     pub warnings: Vec<Warning>,
+    /// The effect on visitors, also that of the moves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub visitors: Vec<super::VisitorsView>,
 }
 
 /// Body of `POST /v1/nodes/{name}/labels`.
@@ -160,6 +163,9 @@ pub struct NodeView {
     /// In the response to a drain with `with_data`, the warnings about its moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
+    /// In the response to a drain, its effect on visitors.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub visitors: Vec<super::VisitorsView>,
 }
 
 open_enum! {

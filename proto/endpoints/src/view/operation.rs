@@ -45,6 +45,9 @@ pub struct OperationView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<String>,
     pub warnings: Vec<Warning>,
+    /// In the response that starts a move or a backup, its effect on visitors.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub visitors: Vec<super::VisitorsView>,
 }
 
 /// The upgrade of a service's data to a later major version of PostgreSQL.

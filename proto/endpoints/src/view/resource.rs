@@ -88,6 +88,9 @@ pub struct ObjectView {
     /// After a rotation, the work other than replicas that it ends or leaves going.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub work: Vec<WorkView>,
+    /// After a rotation, its effect on visitors.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub visitors: Vec<super::VisitorsView>,
 }
 
 /// Body of `POST /v1/cluster/keys/reset`.

@@ -198,6 +198,9 @@ pub struct RestartPlanView {
     /// The work other than replicas that the switch ends, unless it has ended by then.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub work: Vec<WorkView>,
+    /// The effect on visitors, if they notice any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub visitors: Vec<super::VisitorsView>,
 }
 
 /// A backup of a data group.

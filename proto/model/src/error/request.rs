@@ -13,6 +13,8 @@ texts! {
     "confirm": with_confirmation, confirmation;
     /// The token of the data that a question about `rollback --restore-data` lists.
     "data_choice": with_data_choice, data_choice;
+    /// The effect on visitors of the stop that a question asks for, as one sentence on each line.
+    "visitors": with_visitors, visitors;
     /// The items that a deployment would add to its reach, separated by `, `.
     "additions": with_additions, additions;
     /// The changes that need the privileged right, as the message shows them, with `; ` between them.

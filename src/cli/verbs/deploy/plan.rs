@@ -4,7 +4,7 @@ use super::apply::positions::place_in_files;
 use super::apply::{for_cluster, questions, resolve_image};
 use crate::build::{MissingImage, WhenMissing};
 use crate::connect::client::Client;
-use crate::output::{guards, local_backups, overrides, standbys, work};
+use crate::output::{guards, local_backups, overrides, standbys, visitors, work};
 use crate::output::{list, notice, show};
 use crate::project::input_flags::with_input_flags;
 use crate::project::manifest::{Checked, load_valid, warn_from_server};
@@ -198,6 +198,7 @@ pub(crate) fn text(preview: &PreviewView) -> String {
         + &list("Standbys", plan.promotions.iter().map(standbys::promotion_line))
         + &list("Entry", preview.entry.iter().map(entry_line))
         + &replica_changes(plan)
+        + &visitors::preview(&preview.visitors)
         + &preview.survival.as_ref().map(survival::planned).unwrap_or_default()
         + &work::preview(&preview.work)
         + &objections.iter().map(objection_line).collect::<String>()

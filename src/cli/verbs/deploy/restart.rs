@@ -4,7 +4,7 @@ use super::apply::print_warning;
 use crate::connect::client::Client;
 use crate::output::prompt::{has_terminal, require_yes};
 use crate::output::show;
-use crate::output::work;
+use crate::output::{visitors, work};
 use crate::wait::progress::{parse_timeout, reach_replicas, wait_for};
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
@@ -47,6 +47,7 @@ fn restart(
     let shown = confirm_changes_to_data(globals, client, &body)?;
     let restarted = client.call(jaco_endpoints::Restart { body })?;
     work::announce(globals, &restarted.work);
+    visitors::announce(globals, &restarted.visitors);
     for warning in restarted.warnings.iter().filter(|warning| !shown.contains(warning)) {
         print_warning(globals, warning);
     }

@@ -3,7 +3,7 @@
 use super::apply::{finish, print_warning};
 use super::plan;
 use crate::connect::client::Client;
-use crate::output::{guards, host_copies, list, notice, show, work};
+use crate::output::{guards, host_copies, list, notice, show, visitors, work};
 use crate::wait::progress::{notify_stopped, parse_timeout};
 use crate::wait::upgrades;
 use crate::{Format, Globals, Outcome, project};
@@ -76,6 +76,7 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
         print_warning(globals, warning);
     }
     work::announce(globals, &applied.work);
+    visitors::announce(globals, &applied.visitors);
     if let Some(operation) = &applied.operation
         && verb.detach
     {

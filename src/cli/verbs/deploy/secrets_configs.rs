@@ -201,6 +201,7 @@ impl<'a> Objects<'a> {
             format!("Stored version {} of {} {}\n", view.version, self.kind, view.name)
         });
         crate::output::work::announce(self.globals, &view.work);
+        crate::output::visitors::announce(self.globals, &view.visitors);
         if verb.detach || verb.no_roll {
             return Ok(());
         }

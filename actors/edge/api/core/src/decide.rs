@@ -26,7 +26,7 @@ use crate::request::Request;
 use crate::warning_kind::WarningKind;
 use crate::{
     argument_limits, backups, compile, data, disabled, dns_provider, entry_size, files, kept_files,
-    project, proxies, standbys,
+    project, proxies, standbys, work,
 };
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
@@ -93,10 +93,21 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     findings.warn(WarningKind::DeletedData, data::loss_warnings(state, &given_up));
     findings.warn(WarningKind::DataAdvice, protection_warnings(facts, &command)?);
     findings.warn(WarningKind::DataAdvice, data::first_start_notices(state, &command.spec));
+    findings.warn(WarningKind::Overlap, work::overlaps::notice(facts, &command));
 
     let bound_files = project::newly_bound_files(&command.spec, project, facts.home.as_ref());
+    let upgrade_visitors = std::mem::take(&mut findings.upgrade_visitors);
     let (warnings, objections) = findings.finish();
-    Ok(Decision { command, warnings, objections, pins, bound_files, given_up, waiting })
+    Ok(Decision {
+        command,
+        warnings,
+        objections,
+        pins,
+        bound_files,
+        given_up,
+        waiting,
+        upgrade_visitors,
+    })
 }
 
 /// Finds the routes that would lose a guard, their proxy or their auth service.

@@ -3,7 +3,7 @@
 use crate::images::Pins;
 use crate::request::Options;
 use crate::warning_kind::WarningKind;
-use jaco_endpoints::view::{Warning, is_data_change};
+use jaco_endpoints::view::{VisitorsView, Warning, is_data_change};
 use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::{Fault, NodeId, ServiceName};
 use std::collections::BTreeSet;
@@ -26,6 +26,8 @@ pub struct Decision {
     pub given_up: GivenUp,
     /// The services that start only after another container has stopped.
     pub waiting: BTreeSet<ServiceName>,
+    /// The effect on visitors of the upgrade of data, if the command has one.
+    pub upgrade_visitors: Vec<VisitorsView>,
 }
 
 impl Decision {
@@ -81,6 +83,8 @@ impl Objections {
 pub(crate) struct Findings {
     warnings: Vec<Warning>,
     pub(crate) objections: Objections,
+    /// As in [`Decision`].
+    pub(crate) upgrade_visitors: Vec<VisitorsView>,
 }
 
 impl Findings {

@@ -6,6 +6,7 @@
 //! [`rollback`] has the same two functions for a rollback, and [`work`] names the work that any
 //! command meets. [`moves`] plans the moves of data between nodes, and [`advice`] says what a cluster
 //! lacks for production. [`standbys`] describes the standbys of data groups, and [`entry`] the entry.
+//! [`visitors`] says whether visitors wait or get errors during a planned stop.
 //!
 //! Tested by `tests/previews`, and by the scripts in `actors/edge/api/testdata/apply`.
 
@@ -38,6 +39,7 @@ pub mod rollback;
 pub mod settings;
 pub mod standbys;
 pub mod survival;
+pub mod visitors;
 pub mod work;
 
 // The steps of `decide`.

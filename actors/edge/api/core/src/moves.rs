@@ -15,10 +15,11 @@ mod warnings;
 pub use choice::{Measurement, Request};
 pub use warnings::kept_options_warning;
 
+use crate::visitors::{self, Stop, Work};
 use jaco_endpoints::invalid_field;
 use jaco_endpoints::view::MovePlanView;
 use jaco_model::command::NewMove;
-use jaco_model::entity::{DataOperation, GroupKey, MoveOptions, Node, Slot};
+use jaco_model::entity::{DataOperation, GroupKey, MoveEstimate, MoveOptions, Node, Slot};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, ServiceName};
 use jaco_state::location::Location;
 use jaco_state::{DataGroup, State, host_of};
@@ -121,6 +122,12 @@ pub fn restarted_services(state: &State, group: &DataGroup) -> Vec<String> {
     crate::backups::in_start_order(&record.spec, names)
 }
 
+/// Returns the stop of a move. It has an estimate only once most of the data is copied.
+pub fn stop_of(state: &State, group: &DataGroup, estimate: Option<MoveEstimate>) -> Stop {
+    let work = estimate.map_or(Work::Unknown, |estimate| Work::UntilStart(estimate.downtime));
+    Stop::of_group(state, group, work)
+}
+
 /// Describes a move between two nodes of which nothing was measured.
 pub fn outline(state: &State, group: &DataGroup, from: &NodeId, to: &NodeId) -> MovePlanView {
     MovePlanView {
@@ -144,6 +151,7 @@ pub fn describe(state: &State, measured: &Measurement, new: &NewMove) -> MovePla
         parts: parts.clone(),
         size: measured.size(),
         warnings: all_warnings,
+        visitors: visitors::of_stop(state, stop_of(state, group, None)),
         ..outline(state, group, source, &new.node)
     }
 }

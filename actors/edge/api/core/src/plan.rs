@@ -1,6 +1,7 @@
 //! [`plan`]: shows a decision, by running the state machine and the scheduler on a copy of the state.
 
 use crate::decision::Decision;
+use crate::visitors::{self, Stop};
 use crate::{backups, files, move_hints, planned_entry};
 use jaco_endpoints::view::{
     ChangeView, FailoverMode, PlanView, PlannedProjectData, PreviewView, ReplicaAction,
@@ -41,7 +42,15 @@ pub fn plan(state: &State, decision: &Decision, scenario: &Scenario) -> Result<P
     let entry = planned_entry::without(state, &scenario.without_nodes);
     let objections = decision.objections.to_vec();
     let project_data = project_data(state, spec);
-    Ok(PreviewView { plan, objections, entry, project_data, ..PreviewView::default() })
+    let visitors = if !scenario.without_nodes.is_empty() {
+        // The loss of a node is no planned stop, and has a verdict of its own.
+        Vec::new()
+    } else if decision.command.upgrade.is_some() {
+        decision.upgrade_visitors.clone()
+    } else {
+        visitors::forecast(state, spec, &Stop::of_plan(state, &plan, None))
+    };
+    Ok(PreviewView { plan, objections, entry, project_data, visitors, ..PreviewView::default() })
 }
 
 /// Describes the project's data group of `spec`, if it has the keys for one.

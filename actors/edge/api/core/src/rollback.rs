@@ -11,6 +11,7 @@ use crate::decision::{Findings, Objections};
 use crate::facts::{Facts, Undecided};
 use crate::plan::{Scenario, simulate};
 use crate::request::Requester;
+use crate::visitors::{self, Stop, Work};
 use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::{PreviewView, RollbackRequest, Warning};
 use jaco_model::access::Rights;
@@ -181,7 +182,12 @@ pub fn plan(
         plan.warnings
             .extend(objections.extract_if(.., |own| own.code == ErrorCode::ImagePullFailed));
     }
-    let mut preview = PreviewView { plan, objections, ..PreviewView::default() };
+    let mut stops = Stop::of_plan(state, &plan, None);
+    if let Some(data) = &decision.command.restore_data {
+        stops.extend(Stop::of_data(state, deployment, &data.service, Work::Unknown));
+    }
+    let visitors = visitors::forecast(state, &restored.spec, &stops);
+    let mut preview = PreviewView { plan, objections, visitors, ..PreviewView::default() };
     preview.project_data = crate::plan::project_data(state, &restored.spec);
     if undo.is_some_and(|choice| !choice.sources.is_empty()) {
         let way = state.way_back(deployment, decision.command.to)?;

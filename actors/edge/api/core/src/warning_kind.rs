@@ -12,6 +12,8 @@ pub(crate) enum WarningKind {
     /// that could start empty, the step itself delays a follow.
     Unsearched,
     OtherWriter,
+    /// Two versions of a worker run at the same time.
+    Overlap,
     /// Data or its protection is weak, but this apply takes nothing away.
     DataAdvice,
     DeletedData,
@@ -38,6 +40,7 @@ impl WarningKind {
             | WarningKind::Objection
             | WarningKind::Unsearched
             | WarningKind::OtherWriter
+            | WarningKind::Overlap
             | WarningKind::DataAdvice => None,
         }
     }

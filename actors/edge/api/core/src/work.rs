@@ -6,6 +6,8 @@
 //! Tested by `actors/edge/api/src/tests/work.rs`.
 
 mod changes;
+pub(crate) mod overlaps;
+mod stops;
 
 use changes::Changes;
 use jaco_endpoints::view::WorkView;
@@ -21,7 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A disruption that a user asks for, with the part of the cluster that it reaches.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Impact {
     before: Arc<State>,
     /// The state once the command is applied, before the scheduler acts on it.
@@ -30,7 +32,7 @@ pub struct Impact {
     scope: Scope,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Scope {
     Node(NodeId),
     /// An empty set means all services.

@@ -9,4 +9,4 @@ pub(crate) mod nodes;
 pub(crate) mod recovery;
 mod rekey;
 mod settings;
-mod work;
+pub(crate) mod work;

@@ -1,5 +1,6 @@
 //! Handlers for `/v1/nodes`: list, port checks, join tokens, remove, cordon, drain and labels.
 
+use crate::cluster::work::Effects;
 use crate::data::moves::drain;
 use crate::server::backend::{Membership, PeerReachability};
 use crate::server::context::{Api, Handle};
@@ -190,7 +191,8 @@ impl Handle for PlanDrain {
             return Err(drain::with_sizes(&api, &self.name, error).await);
         }
         plan.warnings.extend(api.ended_promises(&command, &request.caller.rights).await);
-        Ok(DrainPlanView { work: api.work_met_by(&[command]).await, ..plan })
+        let Effects { work, visitors } = api.effects_of(&[command]).await;
+        Ok(DrainPlanView { work, visitors, ..plan })
     }
 }
 
@@ -261,10 +263,10 @@ async fn propose(
         // The receipt goes into the log and the state, and this list has a row for each replica.
         Ok((command, NodeView { remaining: Vec::new(), warnings, ..member }))
     };
-    let (_, member, work) = api.disrupt(request, prepare).await?;
+    let (_, member, Effects { work, visitors }) = api.write_with_effects(request, prepare).await?;
     let state = api.state()?;
     let remaining = find_node(&state, name).map(|node| remaining_on(&state, node));
-    Ok(NodeView { remaining: remaining.unwrap_or_default(), work, ..member })
+    Ok(NodeView { remaining: remaining.unwrap_or_default(), work, visitors, ..member })
 }
 
 pub(crate) fn find_node<'a>(state: &'a State, name: &str) -> ApiResult<&'a Node> {
@@ -321,6 +323,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
             .collect(),
         remaining: remaining_on(state, node),
         work: Vec::new(),
+        visitors: Vec::new(),
         moves: Vec::new(),
         warnings: Vec::new(),
         wireguard: facts.mesh.as_ref().map(|mesh| MeshNodeView {

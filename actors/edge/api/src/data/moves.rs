@@ -18,11 +18,14 @@ use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jaco_api_core::moves::{self, Intent, Measurement, Request};
+use jaco_api_core::visitors;
 use jaco_api_core::work::Impact;
 use jaco_endpoints::view::{MovePlanView, MoveRequest, OperationView};
 use jaco_endpoints::{MoveService, PlanMove, PlanMoves};
 use jaco_model::command::{Command, DataChange, NewMove};
-use jaco_model::entity::{DataOperation, GroupKey, MoveOptions, Node, Standby, StandbyPlace};
+use jaco_model::entity::{
+    DataOperation, DataPhase, GroupKey, MoveOptions, Node, Standby, StandbyPlace,
+};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{DataGroup, State};
 use std::sync::Arc;
@@ -88,9 +91,11 @@ impl Handle for MoveService {
             return Ok(answer);
         }
         let mut work = Vec::new();
+        let mut visitors = Vec::new();
         let prepare = Box::pin(async {
             let (command, plan) = wanted?.plan(&api, &request.caller).await?;
             work = plan.work;
+            visitors = plan.visitors;
             Ok((command, plan.warnings))
         });
         let (reply, warnings) = api.write(&request, prepare).await?;
@@ -98,7 +103,7 @@ impl Handle for MoveService {
         if let Some(moving) = &mut operation.moving {
             moving.work = work;
         }
-        Ok(operation)
+        Ok(OperationView { visitors, ..operation })
     }
 }
 
@@ -233,8 +238,16 @@ async fn measure(api: &Api, request: Request<'_>, group: DataGroup) -> Result<Me
 fn plan_in_progress(state: &State, group: &DataGroup, open: &DataOperation) -> MovePlanView {
     let work = open.as_move();
     let source = work.map_or(&open.node, |work| &work.source);
+    let estimate = work.and_then(|work| work.estimate);
+    // After the switch, the ready replicas are those that stay.
+    let visitors = if open.phase == DataPhase::Switched {
+        Vec::new()
+    } else {
+        visitors::of_stop(state, moves::stop_of(state, group, estimate))
+    };
     MovePlanView {
-        size: work.and_then(|work| work.estimate).map_or(0, |estimate| estimate.size),
+        size: estimate.map_or(0, |estimate| estimate.size),
+        visitors,
         in_progress: Some(operations::view(state, open)),
         ..moves::outline(state, group, source, &open.node)
     }

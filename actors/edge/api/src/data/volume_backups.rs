@@ -52,6 +52,7 @@ use std::sync::Arc;
 impl Handle for BackUpVolumes {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
         let request = request.with_body(&self.body);
+        let mut visitors = Vec::new();
         let prepare = async {
             let state = api.state()?;
             let group = groups::requested(&state, &self.name, &self.body)?;
@@ -72,10 +73,11 @@ impl Handle for BackUpVolumes {
                     warnings.extend(operations::omission(&group, service));
                 }
             }
+            visitors = jaco_api_core::visitors::of_backup(&whole, &group);
             Ok((command(DataChange::BackUp { group: group.key }), warnings))
         };
         let (reply, warnings) = api.write(&request, prepare).await?;
-        operations::replied(&api, &reply, warnings)
+        Ok(OperationView { visitors, ..operations::replied(&api, &reply, warnings)? })
     }
 }
 

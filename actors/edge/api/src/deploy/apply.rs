@@ -16,6 +16,7 @@ mod privilege_tests;
 mod tests;
 
 use crate::access::caller::Caller;
+use crate::cluster::work::Effects;
 use crate::data::volume_backups::operations;
 use crate::deploy::deployments::applied;
 use crate::jobs::schedules;
@@ -100,13 +101,17 @@ async fn apply(
         warnings.extend(cluster.ended_promises(&command, &request.caller.rights).await);
         Ok((command, staged))
     };
-    let written = cluster.disrupt(&request, Box::pin(prepare)).await;
-    let (reply, Staged(warnings, given_up, started), work) =
+    let written = cluster.write_with_effects(&request, Box::pin(prepare)).await;
+    let (reply, Staged(warnings, given_up, started), Effects { work, visitors }) =
         written.map_err(|error| with_deletion_obstacle(cluster, &name, error))?;
     act::give_up(cluster, &request, given_up).await?;
 
-    let mut view =
-        AppliedView { started, work, ..applied(cluster, &name, reply, warnings, started_at)? };
+    let mut view = AppliedView {
+        started,
+        work,
+        visitors,
+        ..applied(cluster, &name, reply, warnings, started_at)?
+    };
     if is_restored {
         view.restores = first_restores(&*cluster.state()?, &name, &request);
     }

@@ -185,6 +185,7 @@ pub(crate) fn applied(
         further_operations: Vec::new(),
         undo: None,
         work: Vec::new(),
+        visitors: Vec::new(),
         backup: announcement.backup,
         left_out: announcement.left_out,
         duration_seconds: elapsed_ms as f64 / 1_000.0,

@@ -1,5 +1,6 @@
 //! Handlers for `/v1/replicas` and `/v1/restart`.
 
+use crate::cluster::work::Effects;
 use crate::deploy::apply::gather;
 use crate::server::compute::compute;
 use crate::server::context::{Api, Handle};
@@ -76,13 +77,13 @@ impl Handle for Restart {
             warnings = changes_to_data(&api, &deployment, &command).await?;
             Ok((command, (deployment.to_string(), started)))
         };
-        let (reply, (deployment, started), work) =
-            api.disrupt(&request.with_body(&self.body), prepare).await?;
+        let (reply, (deployment, started), Effects { work, visitors }) =
+            api.write_with_effects(&request.with_body(&self.body), prepare).await?;
         let Reply::Restarted { instances } = reply else {
             return Err(unexpected_reply());
         };
         let restarted = instances.iter().map(ToString::to_string).collect();
-        Ok(RestartedView { deployment, restarted, started, work, warnings })
+        Ok(RestartedView { deployment, restarted, started, work, warnings, visitors })
     }
 }
 
@@ -96,6 +97,7 @@ impl Handle for PlanRestart {
         Ok(RestartedView {
             deployment: deployment.to_string(),
             warnings,
+            visitors: api.visitors_of(&[command]).await,
             ..RestartedView::default()
         })
     }

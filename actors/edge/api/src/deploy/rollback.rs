@@ -1,6 +1,7 @@
 //! Handlers that perform and preview a rollback, from one [`rollback::decide`].
 
 use crate::access::caller::Caller;
+use crate::cluster::work::Effects;
 use crate::data::volume_backups::operations;
 use crate::deploy::apply::gather::{self, Gatherer, Goal};
 use crate::deploy::deployments::{applied, revision};
@@ -30,9 +31,13 @@ impl Handle for Rollback {
             let deployment = decision.command.deployment.clone();
             Ok((Command::Rollback(decision.command), (deployment, decision.warnings)))
         };
-        let (reply, (deployment, warnings), work) = api.disrupt(&request, prepare).await?;
-        let mut view =
-            AppliedView { work, ..applied(&api, &deployment, reply, warnings, started_at)? };
+        let (reply, (deployment, warnings), Effects { work, visitors }) =
+            api.write_with_effects(&request, prepare).await?;
+        let mut view = AppliedView {
+            work,
+            visitors,
+            ..applied(&api, &deployment, reply, warnings, started_at)?
+        };
         if self.body.restore_data {
             describe_undo(&*api.state()?, &deployment, &mut view);
         }

@@ -1,5 +1,6 @@
 //! Handlers for `/v1/secrets` and `/v1/configs`.
 
+use crate::cluster::work::Effects;
 use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiResult, invalid_field, unexpected_reply};
@@ -156,9 +157,9 @@ async fn store(
         api.check_content(&*api.state()?, &request.caller, vec![content])?;
         accept(api, content).await.map(|()| (change.into(), ()))
     };
-    let (reply, (), work) = api.disrupt(request, prepare).await?;
+    let (reply, (), Effects { work, visitors }) = api.write_with_effects(request, prepare).await?;
     let Reply::Stored { object, users } = reply else { return Err(unexpected_reply()) };
-    Ok(ObjectView { work, ..view(&object, &users) })
+    Ok(ObjectView { work, visitors, ..view(&object, &users) })
 }
 
 /// Checks the size of a value, and replicates it to a second node.
@@ -184,6 +185,7 @@ fn view(object: &Object, users: &[ObjectUser]) -> ObjectView {
         updated_at: object.updated_at.to_string(),
         labels: object.labels.clone(),
         work: Vec::new(),
+        visitors: Vec::new(),
         used_by: named().map(|(name, _)| name).collect(),
         revisions: named().map(|(name, user)| (name, user.revision.0)).collect(),
         versions_in_use: named()

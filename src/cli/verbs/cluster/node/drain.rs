@@ -5,7 +5,7 @@ mod deadline;
 use super::list::find;
 use crate::connect::client::Client;
 use crate::output::work::{self, Remaining};
-use crate::output::{eprint_line, notice, show};
+use crate::output::{eprint_line, notice, show, visitors};
 use crate::time::parse_duration_flag;
 use crate::verbs::deploy::apply::print_warning;
 use crate::wait::moves::{self, Move, parse_max_downtime};
@@ -60,10 +60,11 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Drain) -> Outcome {
     if verb.dry_run {
         return dry_run(globals, client, &verb.host, body);
     }
-    let NodeView { work, mut moves, warnings, .. } =
+    let NodeView { work, mut moves, warnings, visitors, .. } =
         client.call_promptly(DrainNode { name: verb.host.clone(), body })?;
     warnings.iter().for_each(|warning| print_warning(globals, warning));
     work::announce(globals, &work);
+    visitors::announce(globals, &visitors);
     let deadline = Deadline::new(limit, Instant::now());
     let mut wait = Wait { globals, client, verb, deadline };
     if verb.detach {
@@ -75,7 +76,8 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Drain) -> Outcome {
     let host = &verb.host;
     let is_down = node.status == NodeState::Down;
     let done = if is_drained(&node) { "Drained" } else { "Draining" };
-    show(globals, &NodeView { work, moves, warnings, ..node }, || format!("{done} node {host}\n"));
+    let node = NodeView { work, moves, warnings, visitors, ..node };
+    show(globals, &node, || format!("{done} node {host}\n"));
     if is_down {
         notice(
             globals,
@@ -105,7 +107,8 @@ fn dry_run(globals: &Globals, client: &Client, host: &str, body: DrainNodeReques
 
 fn preview(plan: &DrainPlanView) -> String {
     let moves = String::from_iter(plan.moves.iter().map(moves::preview));
-    format!("{moves}{}Node {} can be drained\n", work::preview(&plan.work), plan.host)
+    let effects = work::preview(&plan.work) + &visitors::preview(&plan.visitors);
+    format!("{moves}{effects}Node {} can be drained\n", plan.host)
 }
 
 /// The wait for a drain that has begun.

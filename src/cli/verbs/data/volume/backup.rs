@@ -3,7 +3,7 @@
 use super::failures::for_each;
 use super::group::{Group, Subject, await_success, cancel_each, is_failed_hook};
 use crate::connect::client::Client;
-use crate::output::{Table, frequent_backups, notice, print, short_id, show};
+use crate::output::{Table, frequent_backups, notice, print, short_id, show, visitors};
 use crate::verbs::deploy::apply::print_warning;
 use crate::verbs::observe::stats::size;
 use crate::wait::operations;
@@ -97,8 +97,11 @@ fn back_up(globals: &Globals, client: &Client, group: Group, detach: bool) -> Ou
     let (name, body) = group.into_request();
     let mut operation = client.call(BackUpVolumes { name, body })?;
     operation.warnings.iter().for_each(|warning| print_warning(globals, warning));
+    let announced = operation.visitors.clone();
+    visitors::announce(globals, &announced);
     if !detach {
         await_success(globals, client, &mut operation)?;
+        operation.visitors = announced;
     }
     show(globals, &operation, || result(&operation) + "\n" + &forgotten(&operation.forgotten));
     match operation.warnings.into_iter().find(is_failed_hook) {

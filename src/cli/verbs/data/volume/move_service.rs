@@ -8,8 +8,8 @@ use super::group::{Group, Subject, cancel_each};
 use super::switch::require_terminal_or_yes;
 use crate::connect::client::Client;
 use crate::output::prompt::require_yes;
-use crate::output::work;
 use crate::output::{eprint_line, notice, show};
+use crate::output::{visitors, work};
 use crate::verbs::deploy::apply::print_warning;
 use crate::wait::moves::{self, Move, parse_max_downtime};
 use crate::wait::operations;
@@ -104,8 +104,12 @@ fn nothing_to_move(name: &str) -> Fault {
 
 fn dry_run(globals: &Globals, client: &Client, verb: &MoveService, group: &Group) -> Outcome {
     let plan = plan(globals, client, group, request(verb, group)?)?;
-    show(globals, &plan, || moves::preview(&plan) + &work::preview(&plan.work));
+    show(globals, &plan, || preview(&plan));
     Ok(())
+}
+
+fn preview(plan: &MovePlanView) -> String {
+    moves::preview(plan) + &work::preview(&plan.work) + &visitors::preview(&plan.visitors)
 }
 
 fn request(verb: &MoveService, group: &Group) -> Result<MoveRequest, Failure> {
@@ -203,6 +207,7 @@ fn send(
         && globals.yes
     {
         work::announce(globals, &moving.work);
+        visitors::announce(globals, &operation.visitors);
     }
     Ok(operation)
 }
@@ -225,6 +230,7 @@ fn question(plan: &MovePlanView, request: &MoveRequest) -> String {
         let services = prose::list(services);
         text += &format!(" After the copying, this stops {services} for up to {limit}.");
     }
+    text += &visitors::in_question(&plan.visitors);
     format!("{text} The old copy stays on {from}.")
 }
 
@@ -276,6 +282,7 @@ fn move_command(group: &Group) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_endpoints::view::VisitorsView;
 
     #[test]
     fn the_question_names_the_size_the_nodes_and_the_services_that_stop() {
@@ -285,12 +292,13 @@ mod tests {
             from: "a".into(),
             to: "b".into(),
             size: 48_000_000,
+            visitors: vec![VisitorsView { message: "Visitors wait.".into(), ..Default::default() }],
             ..MovePlanView::default()
         };
         assert_eq!(
             question(&plan, &MoveRequest::default()),
             "Move shop/db with 46 MiB of data from a to b? After the copying, this stops db and \
-             exporter for up to 1m. The old copy stays on a."
+             exporter for up to 1m. Visitors wait. The old copy stays on a."
         );
     }
 

@@ -4,8 +4,8 @@
 use super::group::await_success;
 use crate::connect::client::Client;
 use crate::output::prompt::{has_terminal, require_yes};
-use crate::output::work;
 use crate::output::{eprint_line, notice, show};
+use crate::output::{visitors, work};
 use crate::verbs::deploy::apply::print_warning;
 use crate::wait::operations;
 use crate::wait::progress::reach_service;
@@ -90,7 +90,7 @@ impl Switch<'_> {
         if !skipped_jobs.is_empty() {
             text += &format!(" Jobs that are skipped: {}.", skipped_jobs.join(", "));
         }
-        text
+        text + &visitors::in_question(&self.restart.visitors)
     }
 
     /// Watches an operation that has started, and prints `result` once the data is replaced.

@@ -2,7 +2,7 @@
 
 use crate::connect::client::Client;
 use crate::output::notice;
-use crate::output::work;
+use crate::output::{visitors, work};
 use crate::verbs::deploy::apply::print_warning;
 use crate::wait::progress::{reach, wait_for};
 use crate::{Failure, Globals, Outcome};
@@ -44,6 +44,7 @@ impl Instances {
             let body = RestartRequest { target: format!("{name}/{service}"), in_place: false };
             let restarted = client.call(Restart { body })?;
             work::announce(globals, &restarted.work);
+            visitors::announce(globals, &restarted.visitors);
             for warning in &restarted.warnings {
                 print_warning(globals, warning);
             }

@@ -6,7 +6,7 @@ use super::questions::confirm_sharing;
 use crate::build::docker::{Docker, missing_image};
 use crate::build::{MissingImage, WhenMissing};
 use crate::connect::client::Client;
-use crate::output::{guards, local_backups, notice, work};
+use crate::output::{guards, local_backups, notice, visitors, work};
 use crate::project::manifest::{Checked, warn_from_server};
 use crate::project::notices::Notices;
 use crate::project::upload;
@@ -66,6 +66,7 @@ pub fn send(
         }
     }
     work::announce(globals, &applied.work);
+    visitors::announce(globals, &applied.visitors);
     let headline = headline(&request, &applied);
     Ok((applied, headline))
 }

@@ -11,6 +11,7 @@ use super::major_versions::{Finding, Mismatch};
 use crate::decision::Findings;
 use crate::facts::{Facts, Need, SurveyQuery, Undecided};
 use crate::request::Options;
+use crate::visitors::{self, Stop, Work};
 use crate::warning_kind::WarningKind;
 use jaco_model::entity::{DataChoice, DataUpgrade};
 use jaco_model::spec::{DeploymentSpec, MountKind};
@@ -101,8 +102,12 @@ fn checked_upgrade(
             .with("hint", obstacle.remedy)
             .into());
     }
+    let work = Work::UntilReady(downtime(&survey.server));
+    let stop = Stop::of_data(&facts.state, &spec.name, &upgrade.service, work);
+    findings.upgrade_visitors = visitors::forecast(&facts.state, spec, stop.as_slice());
     if !options.accept_switch {
-        findings.objections.push(question(spec, &upgrade, &survey.server));
+        let question = question(spec, &upgrade, &survey.server);
+        findings.objections.push(visitors::added_to(question, &findings.upgrade_visitors));
     }
     Ok(upgrade)
 }
@@ -209,12 +214,10 @@ fn two_at_once(first: &Mismatch, second: &Mismatch) -> Fault {
 
 fn question(spec: &DeploymentSpec, upgrade: &DataUpgrade, server: &Server) -> Fault {
     let DataUpgrade { service, from, to, .. } = upgrade;
-    let seconds = FIXED_DOWNTIME_SECONDS + server.size / LOADED_BYTES_PER_SECOND;
-    let step = if seconds < 120 { 10 } else { 60 };
     let mut message = format!(
         "{}/{service} stops for about {} while {} go from PostgreSQL {from} to {to}",
         spec.name,
-        Millis::secs(seconds.next_multiple_of(step)),
+        downtime(server),
         ByteSize(server.size)
     );
     if server.is_archiving {
@@ -222,6 +225,12 @@ fn question(spec: &DeploymentSpec, upgrade: &DataUpgrade, server: &Server) -> Fa
             "; it archives its WAL, which the new server begins anew, so give it a fresh archive";
     }
     Fault::new(ErrorCode::Usage, message).with_service(service).asking_to_accept_switch()
+}
+
+fn downtime(server: &Server) -> Millis {
+    let seconds = FIXED_DOWNTIME_SECONDS + server.size / LOADED_BYTES_PER_SECOND;
+    let step = if seconds < 120 { 10 } else { 60 };
+    Millis::secs(seconds.next_multiple_of(step))
 }
 
 fn cannot_upgrade(mismatch: &Mismatch, reason: &str) -> Fault {

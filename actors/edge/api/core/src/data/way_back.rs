@@ -8,6 +8,7 @@
 use super::major_versions::{Finding, Mismatch};
 use crate::decision::Findings;
 use crate::facts::{Facts, Need, Undecided, VersionQuery};
+use crate::visitors::{self, Stop, Work};
 use jaco_endpoints::view::RollbackRequest;
 use jaco_model::entity::{RestoredData, Role, VolumeCopy};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision};
@@ -79,7 +80,9 @@ pub(super) fn decide<'a>(
             target.deployment
         );
         let question = Fault::new(ErrorCode::Usage, message).with_service(service);
-        findings.objections.push(question.asking_to_accept_switch());
+        let stop = Stop::of_data(&facts.state, target.deployment, service, Work::Unknown);
+        let views = stop.map(|stop| visitors::of_stop(&facts.state, stop)).unwrap_or_default();
+        findings.objections.push(visitors::added_to(question, &views).asking_to_accept_switch());
     }
     Ok((Some(RestoredData { service: service.clone(), copy: copy.key.clone() }), mismatches))
 }

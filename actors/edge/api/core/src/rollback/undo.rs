@@ -7,11 +7,12 @@ use super::Decision;
 use crate::backups::local_views::omission_views;
 use crate::decision::{Findings, Objections};
 use crate::facts::{ConfigQuery, Facts, LayoutQuery, Need, Pull, Undecided};
+use crate::visitors::{self, Stop, Work};
 use jaco_endpoints::view::{
-    OmissionView, PlannedUndo, PreviewView, ReturningData, RollbackRequest,
+    OmissionView, PlannedUndo, PreviewView, ReturningData, RollbackRequest, VisitorsView,
 };
 use jaco_model::command::Rollback;
-use jaco_model::entity::{PartKind, RevisionRecord};
+use jaco_model::entity::{Instance, PartKind, RevisionRecord};
 use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::undo::{UndoChoice, UndoSource};
@@ -138,7 +139,8 @@ pub(super) fn ask(
     }
     if !request.accept_switch {
         let message = question(name, way.to, &view(state, way, &restored.spec));
-        let question = Fault::new(ErrorCode::Usage, message);
+        let views = effect_on_visitors(state, way, &restored.spec);
+        let question = visitors::added_to(Fault::new(ErrorCode::Usage, message), &views);
         findings.objections.push(question.with_data_choice(choice).asking_to_accept_switch());
     }
     Ok(())
@@ -174,9 +176,20 @@ pub(super) fn add_to_preview(
     preview: &mut PreviewView,
 ) {
     preview.undo = Some(view(state, way, restored));
+    preview.visitors = effect_on_visitors(state, way, restored);
     for question in preview.objections.iter_mut().filter(|own| own.data_choice().is_some()) {
         question.message = format!("the data of {} returns with the code", restored.name);
     }
+}
+
+fn effect_on_visitors(
+    state: &State,
+    way: &WayBack,
+    restored: &DeploymentSpec,
+) -> Vec<VisitorsView> {
+    let is_locked = |instance: &Instance| way.locked_services.contains(&instance.service);
+    let stop = Stop::of_instances(state, &restored.name, Work::Unknown, is_locked);
+    visitors::forecast(state, restored, &[stop])
 }
 
 /// Describes the data that returns with the `restored` spec.

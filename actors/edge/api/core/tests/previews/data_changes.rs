@@ -128,7 +128,8 @@ fn a_node_that_is_down_delays_only_a_commit_with_a_new_volume() {
 #[test]
 fn the_image_of_a_service_without_data_is_not_read() {
     let world = World::running("web: {image: app}");
-    let decision = world.decide(&world.compile("web: {image: unreadable}"), Options::default());
+    let spec = world.compile("web: {image: unreadable, deploy: {replicas: 2}}");
+    let decision = world.decide(&spec, Options::default());
     assert_eq!(decision.warnings, []);
 }
 

@@ -16,12 +16,14 @@ mod kept_data;
 mod local_backups;
 mod moved_tags;
 mod outcome;
+mod overlaps;
 mod project_data;
 mod replica_volumes;
 mod retired_deployments;
 mod retired_services;
 mod undo;
 mod upgrades;
+mod visitors;
 mod world;
 
 use jaco_api_core::{Cancellation, Options, Scenario, plan};

@@ -11,6 +11,8 @@ use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 
 const DB: &str = "db: {image: 'postgres:15', volumes: ['data:/var/lib/postgresql/data']}";
 const APPS: &str = "api: {image: api}, web: {image: web}";
+/// Keeps the notice about the overlap of a worker out of the warnings.
+const START_FIRST: &str = "deploy: {update_config: {order: start-first}}";
 
 /// Decides an apply while each tag has the digest `REFERENCE@VERSION`. Images of different versions
 /// have different C libraries.
@@ -82,7 +84,8 @@ fn digests(decision: &Decision) -> Vec<&str> {
 fn a_database_keeps_its_image_and_the_plan_names_the_newer_one() {
     let mut world = World::new();
     apply(&mut world, &format!("{DB}, web: {{image: web}}"), 1);
-    let edited = apply(&mut world, &format!("{DB}, web: {{image: web, environment: [A=1]}}"), 2);
+    let web = format!("web: {{image: web, environment: [A=1], {START_FIRST}}}");
+    let edited = apply(&mut world, &format!("{DB}, {web}"), 2);
     assert_eq!(digests(&edited), ["postgres15@1", "web@2"]);
     let [notice] = edited.warnings.as_slice() else { panic!("{:?}", edited.warnings) };
     assert!(notice.is_notice() && notice.message.contains("a newer one, postgres15@2"), "{notice}");
@@ -127,7 +130,8 @@ fn an_image_that_was_rolled_back_returns_only_on_request() {
     world.roll_back();
     // The history is shorter than this.
     for edit in 0..15 {
-        let services = APPS.replace("image: web", &format!("image: web, environment: [A={edit}]"));
+        let services = APPS
+            .replace("image: web", &format!("image: web, environment: [A={edit}], {START_FIRST}"));
         let decision = apply(&mut world, &services, 2);
         assert_eq!(digests(&decision), ["api@1", "web@1"]);
         assert!(decision.warnings.iter().all(|warning| warning.code == ErrorCode::RolledBack));

@@ -219,6 +219,20 @@ fn the_question_has_the_downtime_and_the_upgrade_leaves_no_data_behind() {
 }
 
 #[test]
+fn the_question_says_what_the_estimate_means_for_visitors() {
+    let routed = |services: &str| {
+        let route = "x-jaco: {routes: [{domain: shop.example.com, port: 80}]}";
+        services.replace("volumes:", &format!("{route}, volumes:"))
+    };
+    let site = Site::running(&routed(OLD));
+    let options = Options { accept_switch: false, ..accepted() };
+    assert_eq!(
+        site.apply(&routed(NEW), options).unwrap_err().visitors(),
+        Some("Visitors of shop.example.com wait for 30 s, and then get errors for about 70 s.")
+    );
+}
+
+#[test]
 fn a_downgrade_is_refused_with_and_without_the_flag() {
     let site = Site::upgraded();
     for options in [Options::default(), accepted()] {

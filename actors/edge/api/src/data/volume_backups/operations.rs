@@ -179,6 +179,7 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         error: operation.fault.clone(),
         undo: undo_command(state, operation),
         warnings,
+        visitors: Vec::new(),
     }
 }
 

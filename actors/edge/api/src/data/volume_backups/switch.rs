@@ -9,6 +9,7 @@ use crate::server::context::Api;
 use crate::server::request::RequestContext;
 use crate::server::response::ApiResult;
 use jaco_api_core::backups::in_start_order;
+use jaco_api_core::visitors::{self, Stop, Work};
 use jaco_api_core::work::Impact;
 use jaco_endpoints::view::{OperationView, RestartPlanView, Warning};
 use jaco_model::command::Command;
@@ -64,7 +65,8 @@ pub(super) async fn restart_plan(
         |services: &BTreeSet<ServiceName>| services.iter().map(ToString::to_string).collect();
     let repeated = state.repeated_jobs(group, point);
     let work = api.work_in(Impact::of_switch(api.states.unfiltered(), group)).await;
-    let mut view = RestartPlanView { work, ..RestartPlanView::default() };
+    let visitors = visitors::of_stop(state, Stop::of_group(state, group, Work::Unknown));
+    let mut view = RestartPlanView { work, visitors, ..RestartPlanView::default() };
     let stopped = group.services.iter().filter(|service| state.is_stopped(&spec.name, service));
     view.stopped = stopped.map(ToString::to_string).collect();
     let mut started = BTreeSet::from_iter(&group.services);

@@ -3,7 +3,7 @@
 //! All are checked together before the first begins, and there is one question. Once they have
 //! begun, a move that fails does not hold up the others.
 
-use super::{question, send, ways_on};
+use super::{preview, question, send, ways_on};
 use crate::connect::client::Client;
 use crate::output::prompt::require_yes;
 use crate::output::{eprint_line, notice, show, work};
@@ -53,9 +53,7 @@ impl Moves {
 
     pub(super) fn preview(&self, globals: &Globals) {
         let plans = Vec::from_iter(self.0.iter().map(|planned| &planned.plan));
-        show(globals, &plans, || {
-            plans.iter().map(|plan| moves::preview(plan) + &work::preview(&plan.work)).collect()
-        });
+        show(globals, &plans, || plans.iter().copied().map(preview).collect());
     }
 
     /// Asks, starts the moves, and unless `detaches` waits for their ends and their services.
