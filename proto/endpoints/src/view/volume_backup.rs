@@ -72,6 +72,9 @@ pub struct DataGroupView {
     /// True if it gets local backups, or still has some. Without a `target`, requests use those.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_local_backups: bool,
+    /// True if it gets local backups, and not only has earlier ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub gets_local_backups: bool,
     /// True if the manifest asks for a standby.
     pub has_standby: bool,
     /// False for a group without files, and for the replica of a global service.

@@ -121,8 +121,12 @@ impl Subject {
     }
 
     /// Leaves on each node one group without a target, because its local backup has the others too.
+    /// A group that only has earlier local backups counts as not backed up, because it gets no new one.
     pub(super) fn merge_local_groups(&mut self, globals: &Globals) {
         let Subject::Deployment { groups, .. } = self else { return };
+        for group in groups.iter_mut() {
+            group.has_local_backups = group.gets_local_backups;
+        }
         let mut first_on_node = BTreeMap::new();
         groups.retain(|group| {
             if group.target.is_some() || !group.has_local_backups {
@@ -338,6 +342,24 @@ mod tests {
         ] {
             assert_eq!(resolve(project, word).as_deref(), expected, "{word} in {project:?}");
         }
+    }
+
+    #[test]
+    fn a_group_with_only_earlier_local_backups_does_not_stand_for_its_node() {
+        let globals = Globals::from_environment().unwrap();
+        let view = |service: &str| DataGroupView {
+            group: format!("shop/{service}"),
+            service: service.to_owned(),
+            node: Some("a".to_owned()),
+            has_local_backups: true,
+            gets_local_backups: service != "cache",
+            ..DataGroupView::default()
+        };
+        let groups = ["cache", "db", "uploads"].map(view).into();
+        let mut subject = Subject::Deployment { name: "shop".to_owned(), groups };
+        subject.merge_local_groups(&globals);
+        let asked = subject.into_backed_up(&globals);
+        assert_eq!(Vec::from_iter(asked.iter().map(Group::name)), ["shop/db"]);
     }
 
     #[test]

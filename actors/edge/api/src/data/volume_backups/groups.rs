@@ -42,6 +42,7 @@ fn view(state: &State, group: &DataGroup) -> DataGroupView {
         node: group.node.as_ref().map(|node| host_of(state, node)),
         target: group.backup.as_ref().map(|backup| backup.to.clone()),
         has_local_backups: local::has_backups(state, group),
+        gets_local_backups: state.gets_local_backups(group),
         has_standby: group.standby.is_some(),
         moves_with_deployment: is_taken_along(state, group),
     }

@@ -115,6 +115,8 @@ async fn an_id_may_repeat_and_a_node_that_is_down_is_only_listed() {
 #[actix_web::test]
 async fn only_a_later_attempt_answers_a_request() {
     let server = shop().await;
+    let groups = server.call(ListDataGroups { name: "shop".into() }).await.unwrap().groups;
+    assert!(groups[0].gets_local_backups);
     let back_up = || BackUpVolumes { name: "shop".into(), body: group("db") };
     let started = server.call(back_up()).await.unwrap();
     let get = || GetOperation { id: started.id.to_string() };
@@ -129,6 +131,8 @@ async fn only_a_later_attempt_answers_a_request() {
     runs::apply(&server, &format!("{SHOP}x-jaco: {{backup: false}}")).await;
     let message = server.call(back_up()).await.unwrap_err().message;
     assert!(message.ends_with("leave it out, because it has `backup: false`"), "{message}");
+    let groups = server.call(ListDataGroups { name: "shop".into() }).await.unwrap().groups;
+    assert!(groups[0].has_local_backups && !groups[0].gets_local_backups);
 }
 
 #[actix_web::test]
