@@ -44,6 +44,8 @@ pub enum Application {
     LikeImmich,
     /// With PostgreSQL, a volume for its uploads, and a job that migrates.
     Django,
+    /// The same with four processes, behind a PgBouncer with its default settings.
+    DjangoWithPgBouncer,
 }
 
 impl Application {
@@ -58,6 +60,7 @@ impl Application {
             Application::LikeNextcloud => "nextcloud",
             Application::LikeImmich => "immich",
             Application::Django => "django",
+            Application::DjangoWithPgBouncer => "django-pgbouncer",
         }
     }
 
@@ -78,7 +81,7 @@ impl Application {
             Application::LikeNextcloud | Application::LikeImmich => {
                 &["server", "worker", "db", "redis"]
             }
-            Application::Django => &["web", "db"],
+            Application::Django | Application::DjangoWithPgBouncer => &["web", "db"],
         }
     }
 
@@ -91,12 +94,19 @@ impl Application {
 
     #[must_use]
     pub fn has_postgres(self) -> bool {
-        self.images().contains(&Image::POSTGRES)
+        let images = self.images();
+        images.contains(&Image::POSTGRES) || images.contains(&Image::STOCK_POSTGRES_15)
     }
 
     #[must_use]
     pub fn is_gitea(self) -> bool {
         self.images().contains(&Image::GITEA)
+    }
+
+    /// Returns the tag of the application's own image.
+    #[must_use]
+    pub fn image(self) -> &'static str {
+        self.images()[0].tag()
     }
 
     /// Imports the images on every host. The first use builds them.
@@ -116,6 +126,9 @@ impl Application {
                 &[Image::UPLOADS, Image::POSTGRES, Image::REDIS]
             }
             Application::Django => &[Image::DJANGO, Image::POSTGRES],
+            Application::DjangoWithPgBouncer => {
+                &[Image::DJANGO, Image::STOCK_POSTGRES_15, Image::PGBOUNCER]
+            }
         }
     }
 

@@ -13,7 +13,7 @@ pub(super) struct Area {
     pub(super) labs: &'static [&'static str],
 }
 
-pub(super) static AREAS: [Area; 30] = [
+pub(super) static AREAS: [Area; 31] = [
     Area {
         name: "the Raft log",
         paths: &["actors/control/raft/", "proto/wire/", "proto/codec/"],
@@ -120,6 +120,14 @@ pub(super) static AREAS: [Area; 30] = [
             "a_hundred_thousand_requests_outlive_every_change",
             "release_0_9_is_upgraded_and_taken_back_without_a_cut_connection",
             "the_address_survives_the_loss_of_either_of_two_nodes",
+        ],
+    },
+    Area {
+        name: "request holds",
+        paths: &["/request_hold", "/planned_stops", "/quiesce"],
+        labs: &[
+            "django_with_a_worker_fails_no_request_in_planned_work",
+            "with_sync_a_lost_host_fails_only_the_requests_from_before_it_was_down",
         ],
     },
     Area {

@@ -165,7 +165,7 @@ pub(super) static SUITES: [Suite; 20] = [
     },
     Suite {
         name: "sites",
-        about: "real applications lose their host, are restored and rolled back; needs micromamba",
+        about: "real applications under lost hosts, restores and planned work; needs micromamba",
         parts: &[Part::Tests(Scope::Targets(&["sites"]))],
     },
     Suite {

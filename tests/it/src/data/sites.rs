@@ -2,6 +2,7 @@
 //!
 //! The suite `sites` asserts what survives. The benchmark of that name records the times.
 
+pub mod planned;
 mod project;
 
 use std::fmt;

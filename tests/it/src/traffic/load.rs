@@ -1,4 +1,4 @@
-//! The HTTP load of all labs: the probe's open-loop generator, and its report.
+//! The HTTP load of the labs with the probe: its open-loop generator, and its report.
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
@@ -36,6 +36,8 @@ pub struct Requests<'a> {
 pub struct LoadReport {
     pub good: u64,
     pub failed: u64,
+    /// The connections that the server had closed, which is no failure.
+    pub reopened: u64,
     /// The first hundred failures, as (send time in seconds since the start, reason).
     pub failures: Vec<(f64, String)>,
 }
@@ -57,8 +59,15 @@ impl Requests<'_> {
         self.start_with(host.command(probe_binary()?))
     }
 
+    /// Starts the load in a container of the probe's image.
+    pub fn start_in(self, host: &Host, container: &str) -> Result<Load> {
+        // The variable is passed on only if the load has a timeout.
+        let exec = ["exec", "-i", "--env", "PROBE_TIMEOUT_MS", container, "/probe"];
+        self.start_with(host.docker(exec))
+    }
+
     /// Starts the load with a command that runs the probe, such as a `docker exec`.
-    pub(crate) fn start_with(self, mut command: Command) -> Result<Load> {
+    fn start_with(self, mut command: Command) -> Result<Load> {
         let seconds = self.seconds.map_or("endless".to_owned(), |seconds| seconds.to_string());
         command.args(["client", "load", self.method]);
         command.args([self.connections.to_string(), self.per_second.to_string(), seconds]);
@@ -93,8 +102,18 @@ impl Load {
 
     /// Ends the load, and checks that no request has failed.
     pub fn finish(mut self) -> Result<()> {
-        self.child.stdin.take().context("no stdin")?.write_all(b"stop\n")?;
+        self.send_stop()?;
         self.succeeds()
+    }
+
+    /// Ends the load, and returns its counts.
+    pub fn stop(mut self) -> Result<LoadReport> {
+        self.send_stop()?;
+        self.report()
+    }
+
+    fn send_stop(&mut self) -> Result<()> {
+        Ok(self.child.stdin.take().context("no stdin")?.write_all(b"stop\n")?)
     }
 
     /// Waits for the planned end, and checks that no request has failed.
@@ -113,7 +132,7 @@ impl Load {
             words.find(|found| *found == word)?;
             words.next()?.parse().ok()
         };
-        let (good, failed) = (after("good"), after("failed"));
+        let (good, failed, reopened) = (after("good"), after("failed"), after("reopened"));
         let failures = output.lines().filter_map(|line| {
             let (at, why) = line.strip_prefix("failed sent at ")?.split_once(" s: ")?;
             Some((at.parse().ok()?, why.to_owned()))
@@ -121,6 +140,7 @@ impl Load {
         Ok(LoadReport {
             good: good.with_context(|| format!("no number of answers in {output:?}"))?,
             failed: failed.context("no number of failures")?,
+            reopened: reopened.context("no number of reopened connections")?,
             failures: failures.collect(),
         })
     }

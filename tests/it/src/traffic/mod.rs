@@ -6,6 +6,7 @@ pub mod flows;
 pub mod leak_watch;
 pub(crate) mod load;
 pub mod network_matrix;
+pub mod open_load;
 pub mod reachability;
 pub(crate) mod served_stack;
 pub mod startup_watch;

@@ -78,12 +78,11 @@ pub fn without_failed_requests(
         timeout_ms: None,
         ..Requests::STEADY
     };
-    let inside = || host.docker(["exec", "-i", &client.id, "/probe"]);
     let mut loads = [
         requests.start_on(host)?,
         Requests { server: &format!("127.0.0.1:{PORT}"), ..requests }.start_on(host)?,
-        Requests { server: "web:8080", ..requests }.start_with(inside())?,
-        Requests { path: "/?nginx", ..requests }.start_with(inside())?,
+        Requests { server: "web:8080", ..requests }.start_in(host, &client.id)?,
+        Requests { path: "/?nginx", ..requests }.start_in(host, &client.id)?,
     ];
     let started = loads.iter_mut().try_for_each(Load::await_start);
     let worked = started.and_then(|()| work(c));

@@ -9,6 +9,7 @@ mod hetzner;
 mod ingress;
 mod isolation;
 mod multiple_networks;
+mod planned_work;
 mod proxy_labels;
 mod shared_networks;
 mod stored_sockets;

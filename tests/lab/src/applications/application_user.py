@@ -8,6 +8,8 @@ from which its kind and its content follow. The verbs are:
 - `prepare` creates what the writes need.
 - `write` writes at a steady rate until its input is closed, and prints as `ledger_writer.py` does.
 - `write-once NUMBER` makes that write.
+- `load` sends 20 requests a second to WordPress or Django until its input is closed, and a slow one
+  for each byte of input. For each it prints `KIND NUMBER SENT_NS WAIT_NS`, and the error if any.
 - `list` prints the number of each write that has a row, and after it what is wrong with it.
 - `create NUMBER` creates that repository again, and pushes to it. `delete NUMBER` deletes it.
 - `open-issues` is like `write` with issues of Gitea, which have no files. `issues` lists them.
@@ -25,6 +27,7 @@ import struct
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import zlib
 from collections.abc import Callable, Iterator
@@ -36,6 +39,10 @@ from urllib.parse import urlsplit
 CONNECT_TIMEOUT_S = 2
 REPLY_TIMEOUT_S = 30
 ISSUE_TIMEOUT_S = 5
+# It outlasts a request hold, so that a wait is not taken for a failure.
+LOAD_TIMEOUT_S = 45
+# The requests of each second of a load.
+LOAD_KINDS = ["upload", *["read"] * 4, *["write", *["read"] * 4] * 3]
 # WordPress makes a thumbnail of a picture with more than 150 pixels a side.
 SIDE_PIXELS = 160
 
@@ -52,10 +59,12 @@ class Refused(Exception):
 
 
 def request(method: str, path: str, body: bytes = b"", kind: str = "application/json") -> bytes:
-    connection = http.client.HTTPConnection(SERVER, timeout=CONNECT_TIMEOUT_S)
+    connect_timeout_s = LOAD_TIMEOUT_S if VERB == "load" else CONNECT_TIMEOUT_S
+    reply_timeouts_s = {"load": LOAD_TIMEOUT_S, "open-issues": ISSUE_TIMEOUT_S}
+    connection = http.client.HTTPConnection(SERVER, timeout=connect_timeout_s)
     try:
         connection.connect()
-        connection.sock.settimeout(ISSUE_TIMEOUT_S if VERB == "open-issues" else REPLY_TIMEOUT_S)
+        connection.sock.settimeout(reply_timeouts_s.get(VERB, REPLY_TIMEOUT_S))
         login = {} if VERB == "ping" else {"Authorization": LOGIN}
         connection.request(method, path, body, {"Host": DOMAIN, "Content-Type": kind, **login})
         response = connection.getresponse()
@@ -118,12 +127,20 @@ def check_upload_with_caption(number: int, text: str, url: str, *thumbnails: str
         raise Refused(f"the upload {number} lacks its caption")
 
 
+def check_no_file() -> None:
+    """A row without a file is always whole."""
+
+
 class WordPress:
-    """Each write is an upload to the media library, with a caption."""
+    """Each write is an upload to the media library, with a caption. A load also adds tags."""
 
     INTERVAL_S = 1.0
     PING = "/wp-admin/install.php"
     MEDIA = "/?rest_route=/wp/v2/media"
+    TAGS = "/?rest_route=/wp/v2/tags"
+    # The front page would take both cores of a small machine at the rate of a load.
+    PAGE = "/?rest_route=/wp/v2/posts/1&_fields=title"
+    SLOW_PAGE = "/slow.php"
 
     def prepare(self) -> None:
         get("/?rest_route=/wp/v2/users/me")
@@ -131,7 +148,18 @@ class WordPress:
     def write(self, number: int) -> None:
         upload(self.MEDIA, "file", number, caption=caption(number))
 
+    def add_row(self, number: int) -> None:
+        post(self.TAGS, name=str(number))
+
     def rows(self) -> Iterator[Row]:
+        yield from self.uploads()
+        for page in itertools.count(1):
+            tags = get(f"{self.TAGS}&_fields=name&per_page=100&page={page}")
+            if not tags:
+                return
+            yield from ((int(tag["name"]), check_no_file) for tag in tags)
+
+    def uploads(self) -> Iterator[Row]:
         for offset in itertools.count(step=100):
             page = get(f"{self.MEDIA}&orderby=id&per_page=100&offset={offset}")
             if not page:
@@ -145,10 +173,12 @@ class WordPress:
 
 
 class Django:
-    """Each write is an upload to the gallery, with a caption."""
+    """Each write is an upload to the gallery, with a caption. A load also adds votes."""
 
     INTERVAL_S = 1.0
     PING = "/uploads"
+    PAGE = "/"
+    SLOW_PAGE = "/slow"
 
     def prepare(self) -> None:
         get("/uploads")
@@ -156,7 +186,11 @@ class Django:
     def write(self, number: int) -> None:
         upload("/uploads", "file", number, caption=caption(number))
 
+    def add_row(self, number: int) -> None:
+        post(f"/votes/{number}")
+
     def rows(self) -> Iterator[Row]:
+        yield from ((number, check_no_file) for number in get("/votes"))
         for row in get("/uploads"):
             number = int(row["file"].removeprefix("pictures/").removesuffix(".png"))
             text, url = row.get("caption", ""), f"/media/{row['file']}"
@@ -328,10 +362,14 @@ class Gitea:
 Site = WordPress | Django | MediaWiki | Pictures | Notes | Gitea
 
 
+def first_number() -> int:
+    """Returns a higher number than any write of an earlier user has."""
+    return int(time.time() * 10) * 10 + 1
+
+
 def write_steadily(write: Callable[[int], None], interval_s: float) -> None:
     started = due = time.monotonic()
-    # The writes of an earlier user have lower numbers.
-    number = int(time.time() * 10) * 10 + 1
+    number = first_number()
     while not select.select([sys.stdin], [], [], max(0, due - time.monotonic()))[0]:
         due = time.monotonic() + interval_s
         try:
@@ -342,6 +380,38 @@ def write_steadily(write: Callable[[int], None], interval_s: float) -> None:
             continue
         print(number, round((time.monotonic() - started) * 1000), time.time_ns(), flush=True)
         number += 1
+
+
+def send_load(site: WordPress | Django) -> None:
+    """Each request has a thread and a connection, so none waits for another."""
+    senders: dict[str, Callable[[int], object]] = {
+        "read": lambda _: request("GET", site.PAGE),
+        "write": site.add_row,
+        "upload": site.write,
+        "slow": lambda _: request("GET", site.SLOW_PAGE),
+    }
+    output = threading.Lock()
+
+    def send(kind: str, number: int) -> None:
+        sent_ns = time.time_ns()
+        failure = ""
+        try:
+            senders[kind](number)
+        except (OSError, http.client.HTTPException, Refused) as error:
+            failure = repr(error)
+        wait_ns = time.time_ns() - sent_ns
+        with output:
+            print(kind, number, sent_ns, wait_ns, failure, flush=True)
+
+    due = time.monotonic()
+    for number, kind in enumerate(itertools.cycle(LOAD_KINDS), first_number()):
+        while select.select([sys.stdin], [], [], max(0, due - time.monotonic()))[0]:
+            if not os.read(sys.stdin.fileno(), 1):
+                # Python waits for the threads before it exits.
+                return
+            threading.Thread(target=send, args=("slow", 0)).start()
+        threading.Thread(target=send, args=(kind, number)).start()
+        due += 1 / len(LOAD_KINDS)
 
 
 def list_rows(site: Site) -> None:
@@ -371,6 +441,8 @@ def main(directory: str) -> None:
         write_steadily(site.write, site.INTERVAL_S)
     elif VERB == "write-once":
         site.write(int(sys.argv[5]))
+    elif VERB == "load" and isinstance(site, WordPress | Django):
+        send_load(site)
     elif VERB == "open-issues" and isinstance(site, Gitea):
         write_steadily(site.open_issue, site.INTERVAL_S)
     elif VERB == "issues" and isinstance(site, Gitea):

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::{read, source};
+use super::{StockPostgres, read, source};
 use crate::binaries::artifacts::WORKSPACE;
 use crate::lab::Lab;
 use crate::packages::debian::{Program, conda_root};
@@ -22,7 +22,7 @@ const APACHE_SETTINGS: &str = "images/apache.conf";
 /// The packages of Debian 12 from which a recipe takes its files, unless it has its own list.
 const PACKAGES: &str = "images/packages.txt";
 
-/// The recipe of each [`StockPostgres`](super::StockPostgres).
+/// The recipe of each [`StockPostgres`].
 const STOCK_POSTGRES: &str = "stock-postgres";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +45,10 @@ impl Image {
     pub(super) const REDIS: Image = Image::new("redis", "redis:7");
     pub(super) const UPLOADS: Image = Image::new("uploads", "uploads:1");
     pub(super) const DJANGO: Image = Image::new("django", "gallery:1");
+    pub(super) const PGBOUNCER: Image = Image::new("pgbouncer", "edoburu/pgbouncer:1.18.0");
+    /// Unlike [`Image::POSTGRES`], it has the programs for an upgrade.
+    pub(super) const STOCK_POSTGRES_15: Image =
+        Image::new(STOCK_POSTGRES, StockPostgres::Debian15.tag());
 
     const fn new(recipe: &'static str, tag: &'static str) -> Image {
         Image { recipe, tag, servers: &[] }

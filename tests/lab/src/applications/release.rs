@@ -40,7 +40,7 @@ impl BadRelease {
 
     /// Builds the image on a host that has the application, and returns `compose` with that image.
     pub fn build(self, application: Application, host: &Host, compose: &str) -> Result<String> {
-        let usual = application.images()[0].tag();
+        let usual = application.image();
         let tag = format!("{usual}-{}", self.name());
         let directory = source("releases").join(application.name());
         let directory = directory.to_str().context("the path of the checkout")?;

@@ -44,9 +44,15 @@ impl Rows {
         Ok(Rows { application, whole: Entries::from_iter(whole), broken })
     }
 
+    /// Returns the numbers of those writes that lack their row or their files.
+    #[must_use]
+    pub fn missing(&self, writes: &[Commit]) -> Vec<u64> {
+        self.whole.missing(writes).iter().map(|write| write.number).collect()
+    }
+
     /// Fails unless each of these writes has its row and its files.
     pub fn check_all(&self, writes: &[Commit]) -> Result<()> {
-        let missing = Vec::from_iter(self.whole.missing(writes).iter().map(|write| write.number));
+        let missing = self.missing(writes);
         ensure!(missing.is_empty(), "the writes {missing:?} are lost; broken: {:#?}", self.broken);
         Ok(())
     }

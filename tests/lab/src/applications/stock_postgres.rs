@@ -23,7 +23,7 @@ pub enum StockPostgres {
 
 impl StockPostgres {
     #[must_use]
-    pub fn tag(self) -> &'static str {
+    pub const fn tag(self) -> &'static str {
         match self {
             StockPostgres::V13 => "postgres:13",
             StockPostgres::V13Alpine => "postgres:13-alpine",

@@ -72,6 +72,12 @@ impl User {
         run(self.command("write-once").arg(number.to_string()))
     }
 
+    /// Builds the command of an open-loop load on WordPress or Django, which is the script's verb `load`.
+    #[must_use]
+    pub fn load_command(&self) -> Command {
+        self.command("load")
+    }
+
     /// Lists the writes that the application has, and fetches their files. No writer may run.
     pub fn rows(&self) -> Result<Rows> {
         Rows::parse(self.application, &output(&mut self.command("list"))?)
@@ -97,15 +103,25 @@ impl User {
         run(self.command("delete").arg(number.to_string()))
     }
 
-    fn command(&self, verb: &str) -> Command {
-        let (product, port) = match self.application {
+    /// Returns the port that the application's compose file publishes.
+    #[must_use]
+    pub fn published_port(&self) -> u16 {
+        self.product_and_port().1
+    }
+
+    fn product_and_port(&self) -> (&'static str, u16) {
+        match self.application {
             Application::WordPress => ("wordpress", 8080),
             Application::GiteaWithPostgres | Application::GiteaWithSqlite => ("gitea", 3000),
             Application::MediaWiki => ("mediawiki", 8080),
             Application::MongoDb => ("notes", 8080),
             Application::LikeNextcloud | Application::LikeImmich => ("pictures", 8080),
-            Application::Django => ("django", 8000),
-        };
+            Application::Django | Application::DjangoWithPgBouncer => ("django", 8000),
+        }
+    }
+
+    fn command(&self, verb: &str) -> Command {
+        let (product, port) = self.product_and_port();
         let port = if self.domain.is_some() { 80 } else { port };
         let server = SocketAddr::new(self.address, port).to_string();
         let mut python = self.host.command(PYTHON);

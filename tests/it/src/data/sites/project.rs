@@ -226,7 +226,7 @@ pub fn container_of(c: &Cluster, service: &str) -> Result<(usize, String)> {
 }
 
 /// Writes a compose file and an optional overlay into the checkout, and applies them.
-fn apply_files(c: &Cluster, texts: &[&str], flags: &[&str]) -> Result<Run> {
+pub(super) fn apply_files(c: &Cluster, texts: &[&str], flags: &[&str]) -> Result<Run> {
     let host = c.node(0).host();
     fs::create_dir_all(host.path(DIRECTORY))?;
     let paths = ["compose.yaml", "overlay.yaml"].map(|name| format!("{DIRECTORY}/{name}"));

@@ -14,4 +14,6 @@ class Migration(migrations.Migration):
                 ("caption", models.TextField()),
             ],
         ),
+        # It has no model, because the releases replace all models.
+        migrations.RunSQL("CREATE TABLE votes (number bigint PRIMARY KEY)"),
     )

@@ -6,7 +6,7 @@ files usr/bin/gunicorn usr/share/zoneinfo
 # The translations are most of Django's files.
 find usr/lib/python3/dist-packages/django -path '*/locale/*' -name '*.[mp]o' ! -path '*/en/*' -delete
 
-install -D -t app/gallery lab/{models,settings,urls}.py
+install -D -t app/gallery lab/{count_votes,models,settings,urls}.py
 install -D lab/create_uploads.py app/gallery/migrations/0001_create_uploads.py
 touch app/gallery/{,migrations/}__init__.py
 install -d -o 1000 -g 1000 app/media
