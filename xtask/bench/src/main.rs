@@ -20,6 +20,7 @@ mod images;
 mod ingress;
 mod measure;
 mod netns;
+mod planned;
 mod raft;
 mod reporter;
 mod scheduling;
@@ -59,6 +60,7 @@ enum Suite {
     Growth(growth::Growth),
     Images(images::Images),
     Ingress(ingress::Ingress),
+    Planned(planned::Planned),
     Raft(raft::Raft),
     Scheduling(scheduling::Scheduling),
     Volumes(volumes::Volumes),
@@ -75,6 +77,7 @@ impl Suite {
             Suite::Growth(suite) => suite.jaco.as_deref(),
             Suite::Images(suite) => suite.jaco.as_deref(),
             Suite::Ingress(suite) => suite.jaco.as_deref(),
+            Suite::Planned(suite) => suite.jaco.as_deref(),
             Suite::Raft(suite) => suite.jaco.as_deref(),
             Suite::Scheduling(suite) => suite.jaco.as_deref(),
             Suite::Volumes(suite) => suite.jaco.as_deref(),
@@ -100,6 +103,7 @@ fn run(Bench { write, suite }: Bench) -> Result<ExitCode> {
         Suite::Growth(suite) => suite.run(recorded),
         Suite::Images(suite) => suite.run(recorded),
         Suite::Ingress(suite) => suite.run(recorded),
+        Suite::Planned(suite) => suite.run(recorded),
         Suite::Raft(suite) => suite.run(recorded),
         Suite::Scheduling(suite) => suite.run(recorded),
         Suite::Volumes(suite) => suite.run(recorded),

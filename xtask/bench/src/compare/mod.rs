@@ -86,7 +86,7 @@ impl Compare {
 
 /// Returns each of JACO's figures once for each peer that has a figure of that name, and
 /// alone if none has.
-fn beside_peers(ours: &[Figure], peers: &[(&'static str, Vec<Figure>)]) -> Vec<Figure> {
+pub(crate) fn beside_peers(ours: &[Figure], peers: &[(&'static str, Vec<Figure>)]) -> Vec<Figure> {
     let mut rows = Vec::new();
     for figure in ours {
         let before = rows.len();
