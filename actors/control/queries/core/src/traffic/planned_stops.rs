@@ -69,6 +69,8 @@ pub fn services_to_quiesce(state: &State, instance: &Instance) -> BTreeSet<Servi
     let is_substitute = |other: &Arc<Instance>| {
         other.id != instance.id
             && other.desired == Desired::Run
+            // Two replicas that restart together would each rely on the other.
+            && other.status.in_place_done >= other.in_place
             && shown_state(state, other).is_ready()
     };
     match state.current(deployment) {
