@@ -11,7 +11,10 @@ use std::collections::BTreeMap;
 /// Every open enum with its words. Scripts depend on them, so a word may be added but not changed.
 const WORDS: &[(&str, &str)] = &[
     ("AdviceResult", "fine to_do not_checked notice"),
-    ("AdviceTopic", "voters alerts data_backups cluster_backup standbys entry logs heartbeat"),
+    (
+        "AdviceTopic",
+        "voters alerts data_backups cluster_backup standbys entry logs heartbeat reboot",
+    ),
     ("CaEnvironment", "prod staging custom unknown"),
     ("CaptureMethod", "pause stop live tar postgres dump"),
     ("CertificateState", "pending staging renewing active failed expired"),

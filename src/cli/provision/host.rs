@@ -44,6 +44,9 @@ pub struct HostReport {
     pub feature_level: u32,
     pub socket: String,
     pub mesh_port: u16,
+    /// The reason why the host wants a reboot. Release 0.9.0 does not look for one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wants_reboot: Option<String>,
     pub checks: Vec<Check>,
 }
 
@@ -310,6 +313,12 @@ impl<'a> Host<'a> {
             let name = &self.destination().host;
             Failure::internal(format!("{name}: cannot decode the output of jaco: {error}"))
         })
+    }
+
+    /// Runs a shell script that must succeed, and returns its standard output. If the first
+    /// connection has ended, as after a reboot, `ssh` makes one for this script.
+    pub(super) fn shell(&self, script: &str, arguments: &[&str]) -> Result<String, Failure> {
+        self.session.run(&[&["sh", "-ec", script, "sh"], arguments].concat(), "")
     }
 
     /// Returns the cluster as the host sees it.

@@ -9,7 +9,9 @@
 //! host      the steps on the host: check, install, run jaco
 //! verify    the final checks of the node and its connections
 //! context   the cluster's context
+//! members   the logins to all members, and their order
 //! upgrade   `cluster upgrade`: the same steps, for each member in turn
+//! reboot    `cluster reboot`: empties and reboots each member in turn
 //! ```
 //!
 //! Nothing on the host changes until all checks have passed. Each step looks at the host and not at
@@ -19,6 +21,8 @@ mod binary;
 mod context;
 mod docker;
 mod host;
+mod members;
+pub(crate) mod reboot;
 mod session;
 mod supply;
 mod system;

@@ -40,8 +40,7 @@ impl System {
 
     /// Returns the value of a fact, which is empty if it is unknown.
     fn fact(&self, key: &str) -> String {
-        let value = self.facts.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
-        printable(value.unwrap_or_default())
+        fact(&self.facts, key)
     }
 
     /// Returns the processor as `uname -m` prints it.
@@ -63,9 +62,13 @@ impl System {
         Some(self.fact("version")).filter(|version| !version.is_empty())
     }
 
-    /// Returns true if systemd runs, and the binary is in its usual place.
-    pub(super) fn has_service(&self) -> bool {
-        !self.fact("systemd").is_empty() && !self.fact("checksum").is_empty()
+    /// Fails unless systemd runs, and the binary is in its usual place.
+    pub(super) fn require_service(&self, host: &str) -> Result<(), Fault> {
+        if self.fact("systemd").is_empty() || self.fact("checksum").is_empty() {
+            let message = format!("{host} does not run {INSTALLED} under systemd");
+            return Err(Fault::new(ErrorCode::Unsupported, message));
+        }
+        Ok(())
     }
 
     /// Returns the package manager that has installed JACO, if any.
@@ -96,6 +99,12 @@ impl System {
         }
         Ok(())
     }
+}
+
+/// Returns the value of the line `key=value` in the output of a script, or else an empty text.
+pub(super) fn fact(output: &str, key: &str) -> String {
+    let value = output.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
+    printable(value.unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -3,19 +3,20 @@
 //! Each node's own `install` decides whether the new daemon stays. This side only chooses the
 //! order, and needs no leader and nothing of the old version but its status.
 
-mod members;
-
+use super::members::{self, Login, Member, costs_majority, rank};
+use super::system::System;
 use super::{Options, Supply};
-use crate::cluster_view::{confirm_loss_of_majority, restart_costs_majority, way_back};
+use crate::cluster_view::{confirm_loss_of_majority, way_back};
 use crate::connect::client::Client;
+use crate::connect::ssh::printable;
 use crate::output::prompt::{has_terminal, require_yes};
 use crate::output::{Table, notice};
+use crate::release::{Binary, packaged_fault};
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome};
-use jaco_endpoints::view::{ClusterView, NodeState, NodeView, Suffrage};
+use jaco_endpoints::view::ClusterView;
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_release::Version;
-use members::Member;
 use serde::Serialize;
 
 /// The cluster gets this time to count a restarted voter again.
@@ -25,6 +26,9 @@ const PACE: Pace = Pace::every_ms(1_000);
 /// The work that the restart of a daemon interrupts.
 const ENDED_WORK: &str = "Containers keep running. Each restart ends the exec, debug, cp and \
     port-forward sessions on its node, and any backup or restore that runs there.";
+
+const NAME_LOGINS: &str =
+    "name each member's login with --server ssh://a,ssh://b, or leave members out with --nodes";
 
 /// The binaries to install, and the nodes that get them.
 pub(crate) struct Request {
@@ -84,7 +88,11 @@ pub(crate) fn run(
     request: &Request,
 ) -> Result<(Report, Outcome), Failure> {
     let options = Options::default();
-    let (mut waiting, view) = members::connect(globals, client, &options, request)?;
+    let choose = |host: &str, system: &System| request.binary(globals, host, system).map(Some);
+    let nodes = &request.nodes;
+    let login = Login { globals, options: &options, nodes, choose: &choose, hint: NAME_LOGINS };
+    let (mut waiting, view) = members::connect(client, &login)?;
+    waiting.iter().try_for_each(|member| request.refuse_downgrade(globals, member))?;
     let mut report = plan(&mut waiting, &view)?;
     let mut outcome = Ok(());
     if waiting.iter().any(|member| !member.is_current()) {
@@ -186,21 +194,60 @@ fn upgrade(
     Ok(())
 }
 
-fn find<'a>(view: &'a ClusterView, name: &str) -> Option<&'a NodeView> {
-    view.nodes.iter().find(|node| node.hostname == name)
+impl Request {
+    /// Returns the binary for a host that `install` can upgrade.
+    fn binary(&self, globals: &Globals, host: &str, system: &System) -> Result<&Binary, Fault> {
+        if let Some(manager) = system.package_manager() {
+            return Err(packaged_fault(host, &manager));
+        }
+        system
+            .require_service(host)
+            .map_err(|fault| fault.with("hint", "use `jaco self-upgrade` there"))?;
+        self.supply.refuse_empty_upgrade()?;
+        let machine = system.processor();
+        let binary = self.supply.binary(globals, host, &machine)?;
+        binary.check_processor(host, &machine).map(|()| binary)
+    }
+
+    fn refuse_downgrade(&self, globals: &Globals, member: &Member<'_>) -> Result<(), Fault> {
+        if self.allow_downgrade {
+            return Ok(());
+        }
+        let binary = self.binary(globals, &member.name, &member.host.system)?;
+        let printed = &member.host.program.version;
+        binary.refuse_downgrade(Some(printed), &member.name, &member.old_version())
+    }
 }
 
-fn costs_majority(view: &ClusterView, name: &str) -> bool {
-    find(view, name).is_some_and(|node| restart_costs_majority(view, node))
-}
+impl Member<'_> {
+    /// Returns the version that ran when the command began.
+    fn old_version(&self) -> String {
+        self.host.present_version(&self.report).unwrap_or_default()
+    }
 
-/// Orders the nodes by what their restart costs: those that are down, learners, followers, leader.
-fn rank(view: &ClusterView, name: &str) -> u8 {
-    match find(view, name) {
-        _ if view.leader.as_deref() == Some(name) => 3,
-        Some(node) if node.state == NodeState::Down => 0,
-        Some(node) if node.suffrage == Suffrage::Voter => 2,
-        _ => 1,
+    /// Returns true if the node had the new binary when the command began.
+    fn is_current(&self) -> bool {
+        let program = &self.host.program;
+        program.is_installed() && self.report.daemon_version.as_ref() == Some(&program.version)
+    }
+
+    /// Returns true if the daemon was restarted. On a current node, this only completes an
+    /// installation that was interrupted.
+    fn install(&self, globals: &Globals) -> Result<bool, Failure> {
+        let action = if self.is_current() { "checking the installation of" } else { "installing" };
+        notice(
+            globals,
+            &format!("{}: {action} {}", printable(&self.name), self.host.program.version),
+        );
+        self.host.run_install(&[]).map_err(|mut failure| {
+            if let Failure::Fault(body) = &mut failure
+                && body.error.code == ErrorCode::Unreachable
+            {
+                let hint = "the host finishes or undoes the installation by itself; run this again";
+                body.error.details.insert("hint".to_owned(), hint.to_owned());
+            }
+            failure
+        })
     }
 }
 
@@ -215,24 +262,5 @@ mod tests {
             let is_interrupted = kind.outcome(Disruption::DaemonRestart).interrupts();
             assert_eq!(ENDED_WORK.contains(kind.title()), is_interrupted, "{kind:?}");
         }
-    }
-
-    #[test]
-    fn the_leader_comes_last_and_a_node_that_is_down_first() {
-        let nodes = [
-            ("a", "voter", "ready"),
-            ("b", "voter", "ready"),
-            ("c", "nonvoter", "ready"),
-            ("d", "voter", "down"),
-        ];
-        let nodes = nodes.map(|(name, suffrage, state)| NodeView {
-            hostname: name.to_owned(),
-            suffrage: suffrage.into(),
-            state: state.into(),
-            ..NodeView::default()
-        });
-        let leader = Some("a".to_owned());
-        let view = ClusterView { leader, nodes: nodes.into(), ..ClusterView::default() };
-        assert!(["d", "c", "b", "a"].map(|name| rank(&view, name)).is_sorted_by(|a, b| a < b));
     }
 }

@@ -219,6 +219,7 @@ fn list_resources_and_hosts(list: &mut List) {
     list.read("node remove", Fill::make::<RemovedNodeView>);
     list.printed("doctor", Fill::make::<doctor::Report>);
     list.printed("cluster upgrade", Fill::make::<crate::provision::upgrade::Report>);
+    list.printed("cluster reboot", Fill::make::<crate::provision::reboot::Report>);
     for verb in ["add", "use", "show"] {
         list.printed(&format!("context {verb}"), Fill::make::<context::ContextView>);
     }

@@ -37,6 +37,7 @@ pub(crate) fn run(globals: &Globals, verb: &CheckHost) -> Outcome {
         feature_level: level::NEWEST,
         socket: config.unix_socket.display().to_string(),
         mesh_port: config.wg_port,
+        wants_reboot: jaco_kit::reboot_reason(),
         ..HostReport::default()
     };
     let mut checks = checks_with(Ok(&loaded));

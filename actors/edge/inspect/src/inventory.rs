@@ -57,6 +57,10 @@ impl TakeInventory {
             let drivers = log_drivers(engine()?, containers).await;
             found.log_drivers = Some(drivers.map_err(docker_error)?);
         }
+        if request.asks_reboot_reason {
+            let reason = tokio::task::spawn_blocking(jaco_kit::reboot_reason).await;
+            found.reboot_reason = reason.map_err(internal)?;
+        }
         if request.lists_privileged_volumes {
             found.privileged_volumes =
                 engine()?.privileged_volumes().await.map_err(docker_error)?;

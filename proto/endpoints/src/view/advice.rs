@@ -4,7 +4,7 @@ use jaco_model::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// One finding about a topic. Each topic but `logs` has at least one.
+/// One finding about a topic. Each topic but `logs` and `reboot` has at least one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Advice {
     pub topic: AdviceTopic,
@@ -36,6 +36,7 @@ open_enum! {
         Entry = "entry",
         Logs = "logs",
         Heartbeat = "heartbeat",
+        Reboot = "reboot",
     }
 }
 

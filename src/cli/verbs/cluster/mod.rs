@@ -1,4 +1,4 @@
-//! `jaco cluster`: initialisation, status, settings, upgrades and recovery.
+//! `jaco cluster`: initialisation, status, settings, upgrades, reboots and recovery.
 //!
 //! Beside its subcommands, this folder has `jaco node` and `jaco backup`.
 
@@ -6,6 +6,7 @@ pub(crate) mod backup;
 mod init;
 mod init_over_ssh;
 pub(crate) mod node;
+mod reboot;
 mod recover;
 pub(crate) mod recovery_key;
 mod rekey;
@@ -46,6 +47,7 @@ enum Verb {
     Get(Get),
     Set(Set),
     Upgrade(upgrade::Upgrade),
+    Reboot(reboot::Reboot),
     Feature(Feature),
     RecoveryKey(recovery_key::RecoveryKey),
     Recover(recover::Recover),
@@ -130,6 +132,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Cluster) -> Outcome 
         Verb::Set(set) => settings::set(globals, client, set),
         Verb::Feature(Feature { verb: FeatureVerb::Raise(Raise {}) }) => raise(globals, client),
         Verb::Upgrade(verb) => upgrade::run(globals, client, verb),
+        Verb::Reboot(verb) => reboot::run(globals, client, verb),
         Verb::RecoveryKey(verb) => recovery_key::run(globals, client, verb),
         Verb::Recover(verb) => recover::run(globals, client, verb),
         Verb::Resume(Resume {}) => resume(globals, client),

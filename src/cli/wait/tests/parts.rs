@@ -3,6 +3,7 @@
 
 use crate::connect::client::Client;
 use crate::provision::HostReport;
+use crate::provision::reboot::await_return;
 use crate::provision::verify::{CheckedHost, until_passed};
 use crate::verbs::{jobs, observe, traffic};
 use crate::{Failure, Globals, Outcome};
@@ -28,6 +29,10 @@ pub(super) fn run(_: &Globals, client: &Client) -> Outcome {
 pub(super) fn port_forward(globals: &Globals, client: &Client) -> Outcome {
     let query = SessionQuery { target: "shop/web".to_owned(), ..SessionQuery::default() };
     client.block_on(traffic::port_forward::reopen(globals, client, &query)).map(drop)
+}
+
+pub(super) fn cluster_reboot(globals: &Globals, client: &Client) -> Outcome {
+    await_return(globals, client, "a", Millis::secs(60))
 }
 
 pub(super) fn cluster_init(_: &Globals, client: &Client) -> Outcome {

@@ -53,6 +53,7 @@ const LOGS: Wait = wait::<api::StreamLogs>("reconnect.rs");
 const NEW_NODE: Wait = wait::<api::GetCluster>("provision/verify.rs");
 const NODE_REMOVAL: Wait = wait::<api::ListNodes>("node/remove.rs");
 const OPERATION: Wait = wait::<api::GetOperation>("operations.rs");
+const REBOOT: Wait = wait::<api::GetCluster>("reboot/wait.rs");
 const REKEY: Wait = wait::<api::GetRekey>("rekey.rs");
 const RESCUE: Wait = wait::<api::GetCluster>("recover.rs");
 const ROLLOUT: Wait = wait::<api::Wait>("progress.rs");
@@ -169,6 +170,7 @@ fn in_parts() -> Vec<Row> {
         part(parts::doctor, row("doctor", "", FIRST_REPORT, &joining)),
         part(parts::run, row("run", "shop/web", KILL, &[plain::<api::GetRun>()])),
         part(parts::port_forward, row("port-forward", "shop/web 80", FORWARD, &[])),
+        part(parts::cluster_reboot, row("cluster reboot", "", REBOOT, &[])),
         part(parts::cluster_init, row("cluster init", "ssh://a.test", NEW_NODE, &joining)),
         part(parts::node_add, row("node add", "ssh://a.test", NEW_NODE, &joining)),
         part(parts::node_add, row("node add", "ssh://a.test", INBOUND, &[])),

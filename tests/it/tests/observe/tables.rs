@@ -22,8 +22,8 @@ const JARGON: [&str; 7] =
 const ID_LONG: usize = 32;
 
 /// The files with a table that no case shows: the layout with its own tests, and the three short
-/// columns of `cluster upgrade`, which needs hosts.
-const WITHOUT_CASE: [&str; 2] = ["output/table.rs", "provision/upgrade.rs"];
+/// columns of `cluster upgrade` and `cluster reboot`, which need hosts.
+const WITHOUT_CASE: [&str; 3] = ["output/table.rs", "provision/reboot.rs", "provision/upgrade.rs"];
 
 fn package() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -10,6 +10,7 @@ mod data_backups;
 mod entry;
 mod heartbeat;
 mod logs;
+mod reboot;
 mod standbys;
 mod sync;
 #[cfg(test)]
@@ -41,6 +42,8 @@ pub struct Observed {
     pub channels: BTreeMap<NodeId, Channels>,
     /// The log drivers of each node that has answered.
     pub log_drivers: BTreeMap<NodeId, LogDrivers>,
+    /// The reason of each node whose host wants a reboot.
+    pub reboot_reasons: BTreeMap<NodeId, String>,
     /// The nodes that back up the cluster on a schedule.
     pub schedules: Vec<BackupRow>,
     /// The figures of each group in sync whose node has answered.
@@ -66,6 +69,7 @@ pub fn advise(state: &State, observed: &Observed) -> Vec<Advice> {
     advice.push(entry::advise(state, observed.now));
     advice.extend(logs::advise(state, &observed.log_drivers));
     advice.push(heartbeat::advise(state));
+    advice.extend(reboot::advise(state, &observed.reboot_reasons));
     if observed.lacks_leader {
         return advice.into_iter().map(without_leader).collect();
     }

@@ -39,6 +39,9 @@ pub struct InventoryRequest {
     pub left_by: Option<String>,
     /// Requests [`Inventory::log_drivers`] for the containers of these names.
     pub log_drivers_of: Option<BTreeSet<String>>,
+    /// Requests [`Inventory::reboot_reason`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub asks_reboot_reason: bool,
 }
 
 /// A node's response to an [`InventoryRequest`].
@@ -72,6 +75,9 @@ pub struct Inventory {
     pub left_volumes: Vec<LeftVolume>,
     /// `None` unless requested.
     pub log_drivers: Option<LogDrivers>,
+    /// The reason why the host wants a reboot. Release 0.9.0 never sends one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reboot_reason: Option<String>,
 }
 
 /// The log drivers on one node.

@@ -199,7 +199,7 @@ This cluster is not ready for
     #[test]
     fn one_cause_for_all_topics_is_printed_once() {
         let production = Production::new(unchecked("the daemon is too old"), &[]);
-        assert_eq!(production.advice.len(), 8);
+        assert_eq!(production.advice.len(), 9);
         assert_eq!(production.text(&[], None).matches("Not checked: ").count(), 1);
     }
 }

@@ -59,6 +59,20 @@ fn a_single_node_can_have_nothing_left_to_do() {
 }
 
 #[test]
+fn a_host_that_wants_a_reboot_gets_a_note() {
+    let mut world =
+        World { state: cluster(), observed: Observed::default(), rights: Rights::local() };
+    assert_eq!(world.advice("reboot"), "");
+    world.observed.reboot_reasons.insert(NodeId::new("a"), "kernel 6.2 is installed".to_owned());
+    let advice = world.advice("reboot");
+    assert!(
+        advice.starts_with("notice: A reboot is due on a (kernel 6.2 is installed)."),
+        "{advice}"
+    );
+    assert!(advice.contains("jaco cluster reboot --if-needed"), "{advice}");
+}
+
+#[test]
 fn a_lost_majority_is_named() {
     let advice = play_block(&["voters b c", "suspect b", "suspect c", "advise voters"]);
     assert!(advice.contains("cannot reach b and c, so it has no majority"), "{advice}");

@@ -1,60 +1,43 @@
-//! Finds the SSH login of each member, and puts the new binary there.
+//! Logs in to the members of a cluster, and orders them, for the commands that take them in turn.
 
-use super::{Request, find};
-use crate::cluster_view::own_node;
+use super::Options;
+use super::host::{Host, HostReport, refuse_too_old};
+use super::system::System;
+use crate::cluster_view::{own_node, restart_costs_majority};
 use crate::connect::client::Client;
 use crate::connect::server::{Server, host_and_port};
-use crate::connect::ssh::{Destination, printable};
+use crate::connect::ssh::Destination;
 use crate::output::notice;
-use crate::provision::Options;
-use crate::provision::host::{Host, HostReport, refuse_too_old};
-use crate::provision::system::{INSTALLED, System};
-use crate::release::{Binary, packaged_fault};
+use crate::release::Binary;
 use crate::{Failure, Globals};
 use jaco_endpoints::GetCluster;
-use jaco_endpoints::view::{ClusterView, NodeView};
+use jaco_endpoints::view::{ClusterView, NodeState, NodeView, Suffrage};
 use jaco_model::{ErrorCode, Fault, level};
 
-/// A member on which the new binary is known to run.
+/// A member on which commands run as root.
 pub(super) struct Member<'a> {
     pub(super) name: String,
     pub(super) host: Host<'a>,
-    report: HostReport,
+    pub(super) report: HostReport,
 }
 
+/// The way in which a command logs in to members.
+pub(super) struct Login<'a, 'b> {
+    pub(super) globals: &'a Globals,
+    pub(super) options: &'a Options,
+    /// Empty for all members.
+    pub(super) nodes: &'b [String],
+    pub(super) choose: &'b ChooseBinary<'b>,
+    /// The hint for a member whose login is not found.
+    pub(super) hint: &'static str,
+}
+
+/// Returns the binary for a host's name and system, or `None` for the installed one.
+pub(super) type ChooseBinary<'b> = dyn Fn(&str, &System) -> Result<Option<&'b Binary>, Fault> + 'b;
+
 impl Member<'_> {
-    /// Returns the version that ran when the command began.
-    pub(super) fn old_version(&self) -> String {
-        self.host.present_version(&self.report).unwrap_or_default()
-    }
-
-    /// Returns true if the node had the new binary when the command began.
-    pub(super) fn is_current(&self) -> bool {
-        let program = &self.host.program;
-        program.is_installed() && self.report.daemon_version.as_ref() == Some(&program.version)
-    }
-
     pub(super) fn view(&self) -> Result<ClusterView, Failure> {
         self.host.cluster(&self.report)
-    }
-
-    /// Returns true if the daemon was restarted. On a current node, this only completes an
-    /// installation that was interrupted.
-    pub(super) fn install(&self, globals: &Globals) -> Result<bool, Failure> {
-        let action = if self.is_current() { "checking the installation of" } else { "installing" };
-        notice(
-            globals,
-            &format!("{}: {action} {}", printable(&self.name), self.host.program.version),
-        );
-        self.host.run_install(&[]).map_err(|mut failure| {
-            if let Failure::Fault(body) = &mut failure
-                && body.error.code == ErrorCode::Unreachable
-            {
-                let hint = "the host finishes or undoes the installation by itself; run this again";
-                body.error.details.insert("hint".to_owned(), hint.to_owned());
-            }
-            failure
-        })
     }
 }
 
@@ -73,23 +56,21 @@ pub(super) fn best_view(members: &[Member<'_>]) -> Option<ClusterView> {
 /// Logs in to the requested members. The selected SSH servers come first. Other members are
 /// reached at their addresses, with the user and port of the first of those servers.
 pub(super) fn connect<'a>(
-    globals: &'a Globals,
     client: &Client,
-    options: &'a Options,
-    request: &Request,
+    login: &Login<'a, '_>,
 ) -> Result<(Vec<Member<'a>>, ClusterView), Failure> {
+    let globals = login.globals;
     let target = globals.target()?;
     let servers = target.servers.iter().filter_map(|server| match server {
         Server::Ssh(destination) => Some(destination),
         Server::Socket(_) | Server::Tls(_) => None,
     });
-    let login = Login { globals, options, request };
     let mut members = Vec::<Member<'_>>::new();
     let mut view = None;
     let mut problem = None;
     for server in servers.clone() {
         let has = |name: &String| members.iter().any(|member| member.name == *name);
-        if view.is_some() && !request.nodes.is_empty() && request.nodes.iter().all(has) {
+        if view.is_some() && !login.nodes.is_empty() && login.nodes.iter().all(has) {
             break;
         }
         match login.open(server.clone()) {
@@ -118,7 +99,7 @@ pub(super) fn connect<'a>(
     refuse_old_nodes(&view)?;
     let cluster_id = target.cluster_id.as_ref().or(view.cluster_id.as_ref());
     let mut chosen = Vec::new();
-    for node in wanted(&view, &request.nodes)? {
+    for node in wanted(&view, login.nodes)? {
         let member = match members.iter().position(|member| member.name == node.hostname) {
             Some(at) => members.swap_remove(at),
             None => login.open_by_address(node, servers.clone().next())?,
@@ -126,9 +107,8 @@ pub(super) fn connect<'a>(
         if member.report.cluster_id.as_ref() != cluster_id || member.name != node.hostname {
             let at = member.host.destination();
             let message = format!("{at} is not the member {} of this cluster", node.hostname);
-            return Err(Fault::new(ErrorCode::Conflict, message).with("hint", NAME_LOGINS).into());
+            return Err(Fault::new(ErrorCode::Conflict, message).with("hint", login.hint).into());
         }
-        login.refuse_downgrade(&member)?;
         chosen.push(member);
     }
     let view = best_view(&chosen).unwrap_or(view);
@@ -153,10 +133,11 @@ fn is_host_unreachable(failure: &Failure) -> bool {
     names_server && failure.is(ErrorCode::Unreachable)
 }
 
-const NAME_LOGINS: &str =
-    "name each member's login with --server ssh://a,ssh://b, or leave members out with --nodes";
-
-fn wanted<'v>(view: &'v ClusterView, names: &[String]) -> Result<Vec<&'v NodeView>, Fault> {
+/// Returns the nodes of these names, or all nodes for no name.
+pub(super) fn wanted<'v>(
+    view: &'v ClusterView,
+    names: &[String],
+) -> Result<Vec<&'v NodeView>, Fault> {
     if let Some(name) = names.iter().find(|name| find(view, name).is_none()) {
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no node named {name:?}"));
         return Err(fault.suggesting(name, view.nodes.iter().map(|node| node.hostname.as_str())));
@@ -165,20 +146,31 @@ fn wanted<'v>(view: &'v ClusterView, names: &[String]) -> Result<Vec<&'v NodeVie
     Ok(view.nodes.iter().filter(is_chosen).collect())
 }
 
-struct Login<'a, 'b> {
-    globals: &'a Globals,
-    options: &'a Options,
-    request: &'b Request,
+pub(super) fn find<'a>(view: &'a ClusterView, name: &str) -> Option<&'a NodeView> {
+    view.nodes.iter().find(|node| node.hostname == name)
 }
 
-impl<'a, 'b> Login<'a, 'b> {
+pub(super) fn costs_majority(view: &ClusterView, name: &str) -> bool {
+    find(view, name).is_some_and(|node| restart_costs_majority(view, node))
+}
+
+/// Orders the nodes by what their restart costs: those that are down, learners, followers, leader.
+pub(super) fn rank(view: &ClusterView, name: &str) -> u8 {
+    match find(view, name) {
+        _ if view.leader.as_deref() == Some(name) => 3,
+        Some(node) if node.state == NodeState::Down => 0,
+        Some(node) if node.suffrage == Suffrage::Voter => 2,
+        _ => 1,
+    }
+}
+
+impl<'a> Login<'a, '_> {
     /// Returns the host as a member, and its view of the cluster.
     fn open(
         &self,
         destination: Destination,
     ) -> Result<(Member<'a>, Result<ClusterView, Failure>), Failure> {
-        let choose = |name: &str, system: &System| self.choose(name, system).map(Some);
-        let host = Host::open(self.globals, self.options, destination, choose)?;
+        let host = Host::open(self.globals, self.options, destination, self.choose)?;
         let report = host.report(&[])?;
         host.refuse_old_member(&report)?;
         let mut member = Member { name: report.node.clone(), host, report };
@@ -201,35 +193,10 @@ impl<'a, 'b> Login<'a, 'b> {
         let opened = self.open(Destination { user, host, port });
         opened.map(|(member, _)| member).map_err(|failure| match failure.fault() {
             Some(fault) if fault.server().is_some() => {
-                fault.clone().with("node", &node.hostname).with("hint", NAME_LOGINS).into()
+                fault.clone().with("node", &node.hostname).with("hint", self.hint).into()
             }
             _ => failure,
         })
-    }
-
-    /// Returns the binary for a host that `install` can upgrade.
-    fn choose(&self, host: &str, system: &System) -> Result<&'b Binary, Fault> {
-        if let Some(manager) = system.package_manager() {
-            return Err(packaged_fault(host, &manager));
-        }
-        if !system.has_service() {
-            let message = format!("{host} does not run {INSTALLED} under systemd");
-            let fault = Fault::new(ErrorCode::Unsupported, message);
-            return Err(fault.with("hint", "use `jaco self-upgrade` there"));
-        }
-        self.request.supply.refuse_empty_upgrade()?;
-        let machine = system.processor();
-        let binary = self.request.supply.binary(self.globals, host, &machine)?;
-        binary.check_processor(host, &machine).map(|()| binary)
-    }
-
-    fn refuse_downgrade(&self, member: &Member<'_>) -> Result<(), Fault> {
-        if self.request.allow_downgrade {
-            return Ok(());
-        }
-        let binary = self.choose(&member.name, &member.host.system)?;
-        let printed = &member.host.program.version;
-        binary.refuse_downgrade(Some(printed), &member.name, &member.old_version())
     }
 }
 
@@ -250,5 +217,24 @@ mod tests {
         assert_eq!(refusal(8, "v0.8.0"), Some(level::too_old("node a", "v0.8.0")));
         assert_eq!(refusal(8, "v0.9.0"), None);
         assert_eq!(refusal(level::FLOOR, "v0.8.0"), None);
+    }
+
+    #[test]
+    fn the_leader_comes_last_and_a_node_that_is_down_first() {
+        let nodes = [
+            ("a", "voter", "ready"),
+            ("b", "voter", "ready"),
+            ("c", "nonvoter", "ready"),
+            ("d", "voter", "down"),
+        ];
+        let nodes = nodes.map(|(name, suffrage, state)| NodeView {
+            hostname: name.to_owned(),
+            suffrage: suffrage.into(),
+            state: state.into(),
+            ..NodeView::default()
+        });
+        let leader = Some("a".to_owned());
+        let view = ClusterView { leader, nodes: nodes.into(), ..ClusterView::default() };
+        assert!(["d", "c", "b", "a"].map(|name| rank(&view, name)).is_sorted_by(|a, b| a < b));
     }
 }
