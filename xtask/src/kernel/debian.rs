@@ -82,9 +82,7 @@ impl<'a> Debian<'a> {
     /// Makes a new disk and boots it once for each name. Returns true if all steps passed.
     pub(super) fn boot(&self, boots: &[&str]) -> Result<bool> {
         let disk = self.root.with_file_name("debian.ext4");
-        fs::write(self.root.join("opt/boots"), boots.join("\n") + "\n")?;
-        output(Command::new("rm").arg("-f").arg(&disk))?;
-        output(Command::new("mkfs.ext4").arg("-d").args([&self.root, &disk]).arg("4G"))?;
+        self.make_disk(&disk, boots)?;
         let mut is_success = true;
         for boot in boots {
             let log = self.root.with_file_name(format!("serial-{boot}.log"));
@@ -92,6 +90,13 @@ impl<'a> Debian<'a> {
             is_success &= guest::boot(&log, self.system, root)?.print_results(&[boot]);
         }
         Ok(is_success)
+    }
+
+    /// Replaces `disk` by a new one, whose script gets these names for its boots.
+    pub(super) fn make_disk(&self, disk: &Path, boots: &[&str]) -> Result<()> {
+        fs::write(self.root.join("opt/boots"), boots.join("\n") + "\n")?;
+        output(Command::new("rm").arg("-f").arg(disk))?;
+        output(Command::new("mkfs.ext4").arg("-d").arg(&self.root).arg(disk).arg("4G")).map(drop)
     }
 }
 

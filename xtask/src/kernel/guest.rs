@@ -3,12 +3,12 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use jaco_lab::ChildGuard;
+use jaco_lab::{ChildGuard, Host, wrapped};
 
 use super::packages::System;
 use super::report::Report;
@@ -32,17 +32,34 @@ pub(super) enum Root<'a> {
     Connected { memory: &'a Path, disk: &'a Path, socket: &'a Path },
 }
 
+/// One of several guests on a bridge.
+pub(super) struct Member<'a> {
+    pub(super) disk: &'a Path,
+    /// The name of its interface on the bridge.
+    pub(super) tap: &'a str,
+    pub(super) mac_address: &'a str,
+    pub(super) kernel_arguments: &'a str,
+    /// Receives the serial console.
+    pub(super) log: &'a Path,
+}
+
+/// Starts a guest in the network of a lab host. It runs, also through reboots, until it is dropped.
+pub(super) fn start(system: &System, host: &Host, member: &Member<'_>) -> Result<ChildGuard> {
+    let Member { disk, tap, mac_address, kernel_arguments, log } = member;
+    let mut qemu = emulator(system)?;
+    qemu.args(["-smp", "1", "-m", "1024", "-serial", &format!("file:{}", log.display())]);
+    qemu.arg("-append").arg(format!("{KERNEL_ARGUMENTS} {kernel_arguments}"));
+    qemu.args(disk_options(disk));
+    qemu.args(["-netdev", &format!("tap,id=lan,ifname={tap},script=no,downscript=no")]);
+    qemu.args(["-device", &format!("virtio-net-pci,netdev=lan,romfile=,mac={mac_address}")]);
+    let mut in_host = wrapped(host.command("env"), &qemu);
+    Ok(ChildGuard(in_host.stdin(Stdio::null()).spawn().context("cannot start qemu")?))
+}
+
 /// Boots a guest and collects its output until it powers off.
 pub(super) fn boot(log: &Path, system: &System, root: Root<'_>) -> Result<Report> {
-    let mut qemu = system.command(system.file("usr/bin/qemu-system-x86_64")?);
-    for place in ["usr/share/qemu", "usr/share/seabios"] {
-        qemu.arg("-L").arg(system.directory(place));
-    }
-    qemu.args(["-accel", "tcg,thread=multi", "-cpu", "max", "-smp", "2", "-m", "1536"])
-        .args(["-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"])
-        .args(["-serial", "stdio", "-kernel"])
-        .arg(system.kernel())
-        .stdout(Stdio::piped());
+    let mut qemu = emulator(system)?;
+    qemu.args(["-smp", "2", "-m", "1536", "-no-reboot", "-serial", "stdio"]).stdout(Stdio::piped());
     let further =
         if let Root::Disk { kernel_arguments, .. } = root { kernel_arguments } else { "" };
     qemu.arg("-append").arg(format!("{KERNEL_ARGUMENTS} {further}"));
@@ -87,6 +104,18 @@ pub(super) fn boot(log: &Path, system: &System, root: Root<'_>) -> Result<Report
             }
         }
     }
+}
+
+/// Returns qemu with the kernel, and without any device.
+fn emulator(system: &System) -> Result<Command> {
+    let mut qemu = system.command(system.file("usr/bin/qemu-system-x86_64")?);
+    for place in ["usr/share/qemu", "usr/share/seabios"] {
+        qemu.arg("-L").arg(system.directory(place));
+    }
+    qemu.args(["-accel", "tcg,thread=multi", "-cpu", "max"]);
+    qemu.args(["-nodefaults", "-no-user-config", "-display", "none"]);
+    qemu.arg("-kernel").arg(system.kernel());
+    Ok(qemu)
 }
 
 /// The kernel needs no module for NVMe.

@@ -3,7 +3,8 @@
 //! A guest boots Debian's kernel in qemu without hardware virtualisation, so it runs anywhere. Its
 //! only file system is an initramfs with the ordinary test binaries. Packages are unpacked below
 //! the target directory, not installed. A second guest, a full Debian, tests the systemd unit,
-//! the deb, security modules and file systems. A third one cuts the power of a standby.
+//! the deb, security modules and file systems. A third one cuts the power of a standby, and three
+//! Debians form a cluster that reboots.
 
 mod apparmor;
 mod cpio;
@@ -16,6 +17,7 @@ mod luks;
 mod packages;
 mod plan;
 mod power_cut;
+mod reboots;
 mod report;
 mod selinux;
 mod systemd;
@@ -39,10 +41,11 @@ pub(crate) enum Guest {
     FileSystems,
     PowerCut,
     PowerCutInSync,
+    Reboots,
 }
 
 impl Guest {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Drivers,
         Self::Systemd,
         Self::Stops,
@@ -53,6 +56,7 @@ impl Guest {
         Self::FileSystems,
         Self::PowerCut,
         Self::PowerCutInSync,
+        Self::Reboots,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -67,6 +71,7 @@ impl Guest {
             Self::FileSystems => file_systems::RUN,
             Self::PowerCut => power_cut::RUN,
             Self::PowerCutInSync => power_cut::sync::RUN,
+            Self::Reboots => reboots::RUN,
         }
     }
 
@@ -92,6 +97,7 @@ impl Guest {
             Self::FileSystems => file_systems::test(&cache, &system)?,
             Self::PowerCut => return power_cut::test(&cache, &system),
             Self::PowerCutInSync => return power_cut::sync::test(&cache, &system),
+            Self::Reboots => return reboots::test(&cache, &system),
         };
         ensure!(has_passed, "a test in the guest has failed");
         Ok(())

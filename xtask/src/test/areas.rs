@@ -275,6 +275,7 @@ pub(super) static AREAS: [Area; 31] = [
         labs: &[
             "only_a_verified_and_working_release_stays_and_release_0_1_is_replaced_by_hand",
             "three_commands_make_a_cluster_of_bare_hosts",
+            "three_hosts_reboot_without_a_failed_request",
             "a_host_that_cannot_leave_is_cleaned_by_force_alone",
             "three_nodes_of_release_0_9_are_upgraded_under_load_or_not_at_all",
         ],

@@ -187,6 +187,7 @@ pub(super) static SUITES: [Suite; 20] = [
             Part::Guest(Guest::FileSystems),
             Part::Guest(Guest::PowerCut),
             Part::Guest(Guest::PowerCutInSync),
+            Part::Guest(Guest::Reboots),
         ],
     },
 ];

@@ -1,4 +1,5 @@
 //! Hosts without JACO, and the releases that are installed on them.
 
+pub mod reboot;
 pub mod release;
 pub mod site;

@@ -1,5 +1,6 @@
-//! Labs of the installation, upgrade and removal of JACO.
+//! Labs of the installation, upgrade and removal of JACO, and of the reboots of its hosts.
 
+mod cluster_reboot;
 mod cluster_upgrade;
 mod node_check;
 mod provisioning;

@@ -25,6 +25,9 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Does the work of systemd on a host with its own system directories.
 const BOOT_SCRIPT: &str = "/etc/lab-boot.sh";
 
+/// The stand-in for `systemctl` creates it at the end of a shutdown.
+const HALTED: &str = "/run/systemd/halted";
+
 impl Host {
     /// Kills the host's processes and removes the state that a reboot clears: links, addresses,
     /// routes, firewall rules, `/dev/shm`, its own `/run`, the boot id and the engine's runtime state.
@@ -54,6 +57,16 @@ impl Host {
             self.start_sshd()?;
         }
         Ok(())
+    }
+
+    /// Completes the `systemctl reboot` of a bare host. Returns false unless the host has shut down.
+    pub fn boot_if_halted(&self) -> Result<bool> {
+        if !self.path(HALTED).is_file() {
+            return Ok(false);
+        }
+        self.power_off()?;
+        self.power_on()?;
+        Ok(true)
     }
 
     /// Runs a line of shell now, and at each later boot. The host must have its own `/etc`.

@@ -10,6 +10,8 @@ socket=/run/jaco/jaco.sock
 # Holds the supervisor's and the daemon's process IDs while they run, `failed` after a crash, and
 # `job` while a command stops the daemon.
 state=/run/systemd/jaco
+# Exists during a shutdown.
+stopping=/run/systemd/stopping
 
 setting() { sed -n "s/^$1=//p" "$unit"; }
 
@@ -63,6 +65,19 @@ stop() {
     while is_active; do sleep 0.05; done
 }
 
+# Ends in the file that `Host::boot_if_halted` looks for.
+shut_down() {
+    stop stop
+    docker ps --quiet | xargs --no-run-if-empty docker stop || true
+    touch /run/systemd/halted
+}
+
+request_reboot() {
+    if test -e /run/systemd/inhibit-reboot; then fail "Operation inhibited."; fi
+    touch "$stopping"
+    (cd / && setsid --fork "$0" shut-down </dev/null >>/var/log/jaco.log 2>&1)
+}
+
 boot() {
     # Programs recognise a running systemd by this directory: sd_booted(3).
     mkdir -p /run/systemd/system
@@ -77,8 +92,10 @@ fail() {
 case "$*" in
     supervise) supervise ;;
     default) boot ;;
+    reboot) request_reboot ;;
+    shut-down) shut_down ;;
     daemon-reload | "reset-failed jaco"*) ;;
-    is-system-running) echo running ;;
+    is-system-running) if test -e "$stopping"; then echo stopping; exit 1; else echo running; fi ;;
     "start jaco"*) start ;;
     "list-jobs --no-legend jaco"*) cat "$state/job" 2>/dev/null || true ;;
     "stop jaco"*) stop stop ;;

@@ -3,7 +3,7 @@
 With a directory, every 50th entry has an upload there, which is stored before its row.
 
 Like most applications, it has a pool of connections and sets no timeout. It replaces a connection
-only after that has failed.
+only after that has failed, unless the variable `TESTS_CONNECTIONS` makes it test each one first.
 """
 
 import contextlib
@@ -29,12 +29,29 @@ def connect() -> Session:
     return subprocess.Popen(["/ledger", "session", sys.argv[1]], 0, stdin=pipe, stdout=pipe)
 
 
-def insert(session: Session, number: int) -> bool:
+def answers(session: Session, statement: str, expected: int) -> bool:
     assert session.stdin and session.stdout
-    entry = f"{number}, {random.randint(1, ACCOUNTS)}"
     with contextlib.suppress(BrokenPipeError):
-        session.stdin.write(f"INSERT INTO entries VALUES ({entry}) RETURNING n;\n".encode())
-    return bool(session.stdout.readline() == f"{number}\n".encode())
+        session.stdin.write(f"{statement};\n".encode())
+    return bool(session.stdout.readline() == f"{expected}\n".encode())
+
+
+def close(session: Session) -> None:
+    with session:
+        session.kill()
+
+
+def take_session() -> Session:
+    session = POOL.get()
+    if session and "TESTS_CONNECTIONS" in os.environ and not answers(session, "SELECT 1", 1):
+        close(session)
+        return connect()
+    return session or connect()
+
+
+def insert(session: Session, number: int) -> bool:
+    entry = f"{number}, {random.randint(1, ACCOUNTS)}"
+    return answers(session, f"INSERT INTO entries VALUES ({entry}) RETURNING n", number)
 
 
 def upload(path: Path) -> None:
@@ -47,12 +64,11 @@ def upload(path: Path) -> None:
 def commit(number: int) -> bool:
     if sys.argv[2:] and number % UPLOAD_EVERY == 0:
         upload(Path(sys.argv[2], str(number)))
-    session = POOL.get() or connect()
+    session = take_session()
     if insert(session, number):
         POOL.put(session)
         return True
-    with session:
-        session.kill()
+    close(session)
     POOL.put(None)
     return False
 
