@@ -14,6 +14,7 @@ use jaco_inspect::{
 };
 use jaco_kit::Clock;
 use jaco_membership::calls::{Admit, DescribeLog};
+use jaco_model::request_hold::{Quiesce, RunningRequests};
 use jaco_model::{Fault, InstanceId, NodeId, WallMs};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
 use jaco_runtime::{DriverHandle, LogStore};
@@ -52,6 +53,10 @@ pub(crate) fn table(
     let polls = (channels.follows.clone(), channels.tag_checks.subscribe());
     handlers.call(polls, |(driver, tags), _, ReadFollowPolls| async move {
         Ok(LastPolls { branches: driver.polls(), tags: tags.borrow().clone() })
+    });
+    handlers.call(channels.proxy.subscribe(), |proxies, _, call: Quiesce| async move {
+        let Some(proxy) = proxies.borrow().clone() else { return Ok(RunningRequests::default()) };
+        proxy.quiesce(&call).await
     });
     handlers.call((), |(), _, call: MeasureUsage| call.serve());
     handlers.call(channels.clone(), |own, _, RecallUsage(request)| {

@@ -3,6 +3,7 @@
 use jaco_dns_core::ZoneInput;
 use jaco_ingress::{PortCounts, StatsSnapshot};
 use jaco_ingress_core::{ListenKey, TableDelta};
+use jaco_model::request_hold::Quiesce;
 use jaco_proxy_core::FlowRecord;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -33,6 +34,8 @@ pub(crate) enum OwnRequest {
     Stats,
     /// The reply has the failing routes, or `None` while the proxy has not judged them.
     FailingRoutes,
+    /// The reply has the running requests.
+    Quiesce(Quiesce),
 }
 
 /// The facts that a proxy needs while its daemon is dead or frozen.
@@ -48,6 +51,7 @@ pub(crate) struct UnattendedPlan {
 /// The counters of a proxy since its start.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Stats {
+    /// Its holds include those of published ports, so a service may be there twice.
     pub http: StatsSnapshot,
     pub ports: Vec<(ListenKey, PortCounts)>,
 }

@@ -3,6 +3,7 @@
 //! Equal values keep their `Arc`, so tables can be compared by pointer. The cost of a replica
 //! change grows with the services of its deployment, not with the routes of the cluster.
 
+use crate::cluster_clients::ClusterClients;
 use crate::custom_certificates::{CustomCertificates, custom_certificate};
 use crate::dashboard;
 use crate::endpoints::{LocalView, service_of};
@@ -49,6 +50,7 @@ impl Table {
             given_up: BTreeSet::new(),
             probe_mode: ProbeMode::of(state),
             entry: entry_address(state),
+            cluster_clients: ClusterClients::of(state, &local.me),
             ticket_secret: ticket_secret(state),
             custom_certificates: certificates.own,
         };
@@ -102,6 +104,7 @@ impl Table {
             && self.given_up == other.given_up
             && self.probe_mode == other.probe_mode
             && self.entry == other.entry
+            && self.cluster_clients == other.cluster_clients
             && self.tokens == other.tokens
             && self.ticket_secret == other.ticket_secret
     }

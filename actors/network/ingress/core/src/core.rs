@@ -9,6 +9,7 @@ use crate::listeners::{Listeners, Settings};
 use crate::readiness::PeerWatch;
 use crate::route_watch::ProbeMode;
 use crate::table::{Table, TableOrigin};
+use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
 use jaco_model::entity::ClusterCaPem;
@@ -158,13 +159,16 @@ impl IngressCore {
     }
 }
 
-/// Returns the deployments whose instances changed, or `None` if the table needs a full rebuild.
+/// Returns the deployments whose endpoints or awaited services may have changed, or `None` if the
+/// table needs a full rebuild.
 fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<DeploymentName>> {
     let is_same = before.deployments.ptr_eq(&now.deployments)
         && before.revisions.ptr_eq(&now.revisions)
         && before.certificates.ptr_eq(&now.certificates)
         && before.challenge_tokens.ptr_eq(&now.challenge_tokens)
         && have_same_node_status(before, now)
+        && before.feature_level() == now.feature_level()
+        && before.pool() == now.pool()
         && before.dashboard_domain() == now.dashboard_domain()
         && entry_address(before) == entry_address(now)
         && ProbeMode::of(before) == ProbeMode::of(now)
@@ -172,23 +176,51 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
     if !is_same {
         return None;
     }
-    let mut touched = BTreeSet::new();
-    for change in before.instances.diff(&now.instances) {
-        let one = match change {
-            DiffItem::Add(_, one) | DiffItem::Remove(_, one) => one,
-            DiffItem::Update { new: (_, one), .. } => one,
-        };
-        touched.insert(one.deployment.clone());
+    let instances = changed(&before.instances, &now.instances);
+    let replicas = changed(&before.replicas, &now.replicas);
+    let rollouts = changed(&before.rollouts, &now.rollouts);
+    let operations = changed(&before.data_operations, &now.data_operations);
+    let standbys = changed(&before.standbys, &now.standbys);
+    let mut touched = deployments_with_possible_takeover(now);
+    touched.extend(instances.map(|(_, instance)| &instance.deployment));
+    touched.extend(replicas.map(|(_, replica)| &replica.deployment));
+    touched.extend(rollouts.map(|((deployment, _), _)| deployment));
+    touched.extend(operations.map(|(_, operation)| &operation.group.deployment));
+    touched.extend(standbys.map(|(group, _)| &group.deployment));
+    Some(touched.into_iter().cloned().collect())
+}
+
+/// Returns the entries that were added, changed or removed. The parts that both maps share cost nothing.
+fn changed<'a, K: Ord, V: PartialEq>(
+    before: &'a OrdMap<K, V>,
+    now: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = (&'a K, &'a V)> {
+    before.diff(now).map(|change| match change {
+        DiffItem::Add(key, value) | DiffItem::Remove(key, value) => (key, value),
+        DiffItem::Update { new, .. } => new,
+    })
+}
+
+/// Returns the deployments with a standby whose primary may be lost. A takeover depends on too much
+/// of the state to compare, including its time, so each change touches them.
+fn deployments_with_possible_takeover(state: &State) -> BTreeSet<&DeploymentName> {
+    if state.standbys.is_empty() {
+        return BTreeSet::new();
     }
-    Some(touched)
+    let failed_nodes = state.nodes.keys().filter(|node| !state.can_act(node));
+    let stranded = failed_nodes.flat_map(|node| state.instances_on(node));
+    let stranded = stranded.map(|instance| &instance.deployment);
+    let stranded = stranded.filter(|name| state.standbys_of(name).next().is_some());
+    let halted = state.standbys.values().filter(|standby| standby.halted_since.is_some());
+    stranded.chain(halted.map(|standby| &standby.group.deployment)).collect()
 }
 
 fn cluster_ca(state: &State) -> Option<&ClusterCaPem> {
     state.cluster.as_ref()?.trust.as_ref()
 }
 
-/// Returns true if both states have the same nodes with the same status, defects, paths, tunnel and
-/// firewall. Other node fields change often and do not affect routing.
+/// Returns true if both states have the same nodes with the same status, defects, paths, tunnel,
+/// addresses, engine and firewall. Other node fields change often and do not affect routing.
 fn have_same_node_status(before: &State, now: &State) -> bool {
     let mut pairs = before.nodes.iter().zip(now.nodes.iter());
     before.nodes.ptr_eq(&now.nodes)
@@ -199,6 +231,9 @@ fn have_same_node_status(before: &State, now: &State) -> bool {
                     && a.1.defects == b.1.defects
                     && a.1.paths == b.1.paths
                     && a.1.facts.mesh == b.1.facts.mesh
+                    && a.1.facts.address == b.1.facts.address
+                    && a.1.facts.endpoints == b.1.facts.endpoints
+                    && a.1.lacks_engine() == b.1.lacks_engine()
                     && a.1.lacks_firewall() == b.1.lacks_firewall()
             }))
 }

@@ -5,6 +5,7 @@ use crate::table::{Endpoint, Service};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{Generation, Millis, WallMs, name};
 use jaco_state::State;
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 /// Returns the built-in spec with this node's port in its route.
@@ -32,7 +33,7 @@ pub(crate) fn service(local: &LocalView) -> Service {
         deployment,
         name,
         endpoints: endpoint.into_iter().collect(),
-        awaits_successor: false,
+        awaited: BTreeSet::new(),
         wanted: 1,
         drain_timeout: Millis(0),
     }

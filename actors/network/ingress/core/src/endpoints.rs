@@ -2,11 +2,11 @@
 
 use crate::table::{Endpoint, Service};
 use jaco_model::client_address::ClientOption;
-use jaco_model::entity::{Desired, Instance, InstanceState, Replica, Scope};
+use jaco_model::entity::{Desired, Instance, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use jaco_model::{InstanceId, NodeId};
-use jaco_queries::{Preference, namespace_owner, preference_of};
-use jaco_state::State;
+use jaco_queries::{Preference, awaited_services, namespace_owner, preference_of, takes_requests};
+use jaco_state::{State, down_node_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -45,8 +45,8 @@ pub(crate) fn service_of(
         for instance in state.instances_of(&replica.id) {
             if instance.desired == Desired::Run {
                 meant_to_run = meant_to_run.saturating_add(1);
-                endpoints.extend(endpoint_of(state, local, instance));
             }
+            endpoints.extend(endpoint_of(state, local, instance));
         }
     }
     keep_preferred(state, local, &mut endpoints);
@@ -63,9 +63,7 @@ pub(crate) fn service_of(
     Service {
         deployment: spec.name.clone(),
         name: service.name.clone(),
-        awaits_successor: endpoints.is_empty()
-            && wanted != Some(0)
-            && state.replicas_of(&key).any(|replica| is_being_replaced(state, replica)),
+        awaited: awaited_services(state, spec, &service.name),
         endpoints,
         wanted: wanted.unwrap_or(meant_to_run),
         drain_timeout: service.drain_timeout,
@@ -94,23 +92,11 @@ fn mark_reserves(endpoints: &mut [Endpoint], is_up_to_date: impl Fn(&InstanceId)
     }
 }
 
-/// Returns true if the slot's instance was retired and its successor has not failed so far.
-fn is_being_replaced(state: &State, replica: &Replica) -> bool {
-    use InstanceState::{Pending, Pulling, Starting};
-    let with = |desired| {
-        state.instances_of(&replica.id).filter(move |instance| instance.desired == desired)
-    };
-    replica.waiting.is_none()
-        && (!replica.past.is_empty() || with(Desired::Stop).next().is_some())
-        && with(Desired::Run).all(|next| {
-            next.status.fault.is_none()
-                && matches!(jaco_state::shown_state(state, next), Pending | Pulling | Starting)
-        })
-}
-
-/// Returns the endpoint of an instance that is ready.
+/// Returns the endpoint of an instance that takes requests.
 fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<Endpoint> {
-    if !instance.status.state.is_ready() {
+    // A node that is down never quiesces, and its retired replica may have a successor with newer data.
+    let is_abandoned = instance.desired != Desired::Run && down_node_of(state, instance).is_some();
+    if is_abandoned || !takes_requests(state, instance) {
         return None;
     }
     let nodes = state.nodes.get(&local.me).zip(state.nodes.get(&instance.node));

@@ -10,6 +10,7 @@ pub mod request;
 pub mod route_watch;
 
 mod build_table;
+mod cluster_clients;
 mod core;
 mod custom_certificates;
 mod dashboard;
@@ -23,6 +24,7 @@ mod name_index;
 mod port_balancer;
 mod proxy_protocol;
 mod readiness;
+mod request_holds;
 mod routes;
 mod table;
 mod table_delta;
@@ -30,6 +32,7 @@ mod udp_sessions;
 mod websocket;
 
 pub use crate::core::IngressCore;
+pub use cluster_clients::ClusterClients;
 pub use custom_certificates::{CustomCertificates, split_pem};
 pub use effect::Effect;
 pub use http2::flood::{Flood, FloodGuard};
@@ -41,6 +44,7 @@ pub use name_index::{NameIndex, Named};
 pub use port_balancer::{choose as choose_for_port, idle_timeout};
 pub use proxy_protocol::{ConnectionAddrs, InvalidProxyHeader, ProxyHeader, read_proxy_header};
 pub use readiness::{Dialed, Readiness};
+pub use request_holds::RequestHolds;
 pub use routes::HostRoutes;
 pub use table::{
     Endpoint, PortTarget, Route, RouteConfig, ServedCertificate, Service, Table, TableOrigin,

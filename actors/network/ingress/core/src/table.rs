@@ -1,5 +1,6 @@
 //! The routing table: an immutable snapshot that is replaced as a whole.
 
+use crate::cluster_clients::ClusterClients;
 use crate::custom_certificates::CustomCertificates;
 use crate::listeners::ListenKey;
 use crate::name_index::{NameIndex, Named};
@@ -36,6 +37,7 @@ pub struct Table {
     pub given_up: BTreeSet<InstanceId>,
     /// The entry's address, at which ports are bound before the host has it.
     pub entry: Option<EntryAddress>,
+    pub cluster_clients: ClusterClients,
     /// Responses to HTTP-01 challenges by (domain, token).
     pub tokens: BTreeMap<(String, String), String>,
     pub ticket_secret: Option<TicketSecret>,
@@ -188,9 +190,9 @@ pub struct Service {
     pub name: ServiceName,
     /// Eligible replicas by instance, in order.
     pub endpoints: Vec<Endpoint>,
-    /// True if there is no endpoint but a replacement is starting. Clients are held until it is
-    /// ready.
-    pub awaits_successor: bool,
+    /// The services of the deployment that are away on purpose, and for which its visitors are held.
+    /// It may be one of them.
+    pub awaited: BTreeSet<ServiceName>,
     /// Desired replica count. It does not affect the routing.
     pub wanted: u32,
     /// Time for open connections to finish after their replica is removed.

@@ -3,6 +3,7 @@
 //! Only equal builds exchange tables, so the serialized form may change.
 
 use crate::build_table::OptionsInterner;
+use crate::cluster_clients::ClusterClients;
 use crate::listeners::ListenKey;
 use crate::name_index::NameIndex;
 use crate::readiness::Readiness;
@@ -32,6 +33,7 @@ pub struct TableDelta {
     given_up: BTreeSet<InstanceId>,
     probe_mode: ProbeMode,
     entry: Option<EntryAddress>,
+    cluster_clients: ClusterClients,
     tokens: Vec<((String, String), String)>,
     ticket_secret: Option<[u8; 32]>,
 }
@@ -52,6 +54,7 @@ impl TableDelta {
             given_up: now.given_up.clone(),
             probe_mode: now.probe_mode,
             entry: now.entry,
+            cluster_clients: now.cluster_clients.clone(),
             tokens: now.tokens.clone().into_iter().collect(),
             ticket_secret: now.ticket_secret.as_ref().map(|secret| secret.0),
         }
@@ -70,6 +73,7 @@ impl TableDelta {
         table.given_up = self.given_up;
         table.probe_mode = self.probe_mode;
         table.entry = self.entry;
+        table.cluster_clients = self.cluster_clients;
         table.tokens = self.tokens.into_iter().collect();
         table.ticket_secret = self.ticket_secret.map(TicketSecret);
         table
@@ -174,6 +178,7 @@ mod tests {
             virtual_hosts: hosts.iter().copied().cloned().collect(),
             ports: ports.iter().map(published).collect(),
             tokens: [(("a.test".to_owned(), "token".to_owned()), "key".to_owned())].into(),
+            cluster_clients: ClusterClients { pool: None, nodes: [[192, 0, 2, 2].into()].into() },
             ticket_secret: Some(TicketSecret([7; 32])),
             ..Table::default()
         }
@@ -185,6 +190,7 @@ mod tests {
         let table = serde_json::from_slice::<TableDelta>(&bytes).unwrap().apply(received);
         assert_eq!(table.virtual_hosts, now.virtual_hosts);
         assert_eq!(table.ports, now.ports);
+        assert_eq!(table.cluster_clients, now.cluster_clients);
         assert_eq!(table.tokens, now.tokens);
         assert_eq!(table.ticket_secret, now.ticket_secret);
         table

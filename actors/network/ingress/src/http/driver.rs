@@ -15,10 +15,12 @@ use super::tls::session_tickets::Ticketer;
 use super::upstream::connect::UpstreamTls;
 use super::upstream::registry::UpstreamRegistry;
 use super::worker::{self, Command, Thread};
+use crate::holds::Holds;
 use crate::tcp_socket;
 use arc_swap::ArcSwap;
 use jaco_ingress_core::{ListenKey, Table};
 use jaco_kit::{DriverQueue, Entropy};
+use jaco_model::request_hold::{Quiesce, RunningRequests};
 use jaco_model::spec::Protocol;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -68,8 +70,10 @@ impl DriverHandle {
         let tickets = Arc::new(Ticketer::new(config.clock));
         let access_log = AccessLogger::open(config.access_log_file.as_deref());
         let certificates = Arc::new(CertificateResolver::new(config.clock));
+        let holds = Holds::new(config.clock, config.connections.node);
         let shared = Arc::new(Shared {
             config,
+            holds,
             limiter,
             upstream_tls,
             table: ArcSwap::default(),
@@ -100,7 +104,7 @@ impl DriverHandle {
         self.shared.certificates.load(&table);
         self.shared.tickets.set_secret(table.ticket_secret.clone());
         self.shared.registry.prune(&table);
-        self.shared.table.store(table);
+        self.shared.holds.serve(&table, || self.shared.table.store(table.clone()));
         increment(&self.shared.counters.swaps);
         if self.shared.health() == Health::Starting {
             self.shared.set_health(Health::Ready);
@@ -108,6 +112,11 @@ impl DriverHandle {
         for worker in &self.workers {
             worker.offer(Command::TableChanged);
         }
+    }
+
+    /// Holds or releases the requests that a planned stop affects, and counts the running ones.
+    pub fn quiesce(&self, call: &Quiesce) -> RunningRequests {
+        self.shared.holds.quiesce(call)
     }
 
     /// Opens a listening socket, unless it is open.
@@ -166,6 +175,7 @@ impl DriverHandle {
     /// Directs traffic away through the health endpoint, `Connection: close` and GOAWAY. New
     /// connections are still served.
     pub fn drain(&self) {
+        self.shared.holds.expire_all();
         self.shared.set_health(Health::Draining);
         self.phase.send_if_modified(|phase| {
             let begins = matches!(phase, Phase::Serving);
@@ -179,6 +189,7 @@ impl DriverHandle {
     /// Closes the listeners, and leaves the clients in their queues to the next proxy. Open
     /// connections are asked to close, and may begin requests for `last_requests`.
     pub async fn retire(&self, last_requests: Duration) {
+        self.shared.holds.expire_all();
         self.open.lock().unwrap_or_else(PoisonError::into_inner).clear();
         self.phase.send_replace(Phase::Retired(Instant::now() + last_requests));
         for worker in &self.workers {
@@ -198,6 +209,7 @@ impl DriverHandle {
     /// Closes the listeners, ends tunnels and event streams, and gives active requests `within` to
     /// finish. Returns when all workers have exited.
     pub async fn stop(&self, within: Duration) {
+        self.shared.holds.expire_all();
         self.shared.set_health(Health::Draining);
         self.phase.send_replace(Phase::Stopping(within));
         self.open.lock().unwrap_or_else(PoisonError::into_inner).clear();

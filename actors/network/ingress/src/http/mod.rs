@@ -14,7 +14,8 @@
 //! 4. `downstream/service.rs` receives each request and decides if the connection stays open.
 //! 5. `request/pipeline.rs` serves the built-in paths, matches the route and runs the checks in
 //!    `request/access_control.rs`. Any stage can end the request with a `local_reply.rs`.
-//! 6. `request/forward.rs` rewrites the target and, with `headers.rs`, the headers.
+//! 6. `request/hold.rs` lets the request wait during a planned stop. `request/forward.rs` then
+//!    rewrites the target and, with `headers.rs`, the headers.
 //! 7. `upstream/retry.rs` picks a replica from `upstream/registry.rs` and repeats failed attempts.
 //!    `upstream/pool.rs` supplies the connection; `upstream/connect.rs` opens new ones.
 //! 8. `upstream/http1/`, or hyper for HTTP/2, sends the request and reads the response head.

@@ -35,6 +35,7 @@ impl RouteWatcher {
                 continue;
             }
             self.watch.borrow_mut().set_listening(is_listening());
+            self.watch.borrow_mut().set_hold_ends(self.shared.holds.ends());
             let table = self.shared.table.load_full();
             let now = self.shared.config.clock.mono();
             let probes =

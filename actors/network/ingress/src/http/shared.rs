@@ -12,6 +12,7 @@ use super::tls::session_tickets::Ticketer;
 use super::upstream::connect::UpstreamTls;
 use super::upstream::pool::Pool;
 use super::upstream::registry::{RouteCache, UpstreamRegistry};
+use crate::holds::Holds;
 use arc_swap::ArcSwap;
 use jaco_ingress_core::Table;
 use std::cell::Cell;
@@ -32,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) rejections: Rejections,
     pub(crate) access_log: AccessLogger,
     pub(crate) registry: UpstreamRegistry,
+    pub(crate) holds: Holds,
     pub(crate) authenticator: Authenticator,
     pub(crate) limiter: Arc<ConnectionLimiter>,
     pub(crate) upstream_tls: UpstreamTls,

@@ -2,7 +2,10 @@
 
 use super::counters::{Counters, add};
 use super::node::NodePorts;
-use jaco_ingress_core::{Endpoint, ListenKey, PortTarget, Service, Table, choose_for_port};
+use crate::holds::Gate;
+use jaco_ingress_core::{
+    ConnectionAddrs, Endpoint, ListenKey, PortTarget, Service, Table, choose_for_port,
+};
 use jaco_kit_core::Mono;
 use jaco_model::InstanceId;
 use jaco_model::spec::{EntryAddress, Protocol};
@@ -118,6 +121,16 @@ impl Listener {
         // Saved here, because the service may be gone from the table when draining starts.
         self.drain.set(service.drain_timeout.std());
         Some((target.clone(), service.clone()))
+    }
+
+    /// Returns the gate of the port's service if a new connection must wait at it.
+    pub(super) fn closed_gate(&self, addrs: ConnectionAddrs) -> Option<Arc<Gate>> {
+        let table = self.table.borrow();
+        let target = table.ports.get(&self.key)?;
+        let gate = self.node.holds.gate((target.deployment.clone(), target.service.clone()));
+        let must_wait = gate.is_held(self.node.clock.mono())
+            && table.cluster_clients.is_visitor(addrs.client.ip(), addrs.local.ip());
+        must_wait.then_some(gate)
     }
 
     /// Chooses the replica for a new connection.

@@ -15,13 +15,15 @@ mod traffic;
 mod udp;
 
 use crate::bind_error;
+use crate::holds::{HoldCounts, Holds};
 use arc_swap::ArcSwap;
 use counters::Counters;
 pub use counters::PortCounts;
 pub use flow::Flow;
 use jaco_ingress_core::{ListenKey, ListenKind, SessionGroup, Table};
 use jaco_kit::descriptors::Purpose;
-use jaco_kit::{Branch, DriverQueue, Entropy, task};
+use jaco_kit::{Branch, Clock, DriverQueue, Entropy, task};
+use jaco_model::request_hold::Quiesce;
 use jaco_model::spec::{PortSpec, Protocol};
 use listener::Listener;
 use node::NodePorts;
@@ -50,6 +52,7 @@ pub struct L4 {
     commands: DriverQueue<ListenKey, Command>,
     newest_table: Arc<ArcSwap<Table>>,
     counters: SharedCounters,
+    holds: Arc<Holds>,
 }
 
 type SharedCounters = Arc<Mutex<BTreeMap<ListenKey, Arc<Counters>>>>;
@@ -108,7 +111,13 @@ impl L4 {
 
     fn spawn(max: u64, store: Option<Arc<dyn PortStore>>) -> Result<L4, L4Error> {
         let (commands, inbox) = DriverQueue::new(QUEUE_CAPACITY);
-        let handle = L4 { commands, newest_table: Arc::default(), counters: Arc::default() };
+        let holds = Arc::new(Holds::new(Clock::new(), usize::try_from(max).unwrap_or(usize::MAX)));
+        let handle = L4 {
+            commands,
+            newest_table: Arc::default(),
+            counters: Arc::default(),
+            holds: holds.clone(),
+        };
         let seed = Entropy.seed()?;
         let published = handle.counters.clone();
         let newest_table = handle.newest_table.clone();
@@ -118,7 +127,7 @@ impl L4 {
                 published,
                 newest_table,
                 table: Arc::default(),
-                node: Rc::new(NodePorts::new(max, store)),
+                node: Rc::new(NodePorts::new(max, store, holds)),
                 open: BTreeMap::new(),
                 released: BTreeMap::new(),
             };
@@ -157,8 +166,14 @@ impl L4 {
         self.commands.offer(Command::TableChanged);
     }
 
+    /// Holds or releases the new TCP connections that a planned stop affects.
+    pub fn quiesce(&self, call: &Quiesce) {
+        self.holds.quiesce(call);
+    }
+
     /// Closes all sockets and returns the UDP sessions, for the next proxy. TCP connections go on.
     pub async fn retire(&self) -> Vec<Flow> {
+        self.holds.expire_all();
         let (done, flows) = oneshot::channel();
         self.commands.send(Command::Retire(done)).await;
         flows.await.unwrap_or_default()
@@ -184,6 +199,7 @@ impl L4 {
     /// Waits up to `within` until each TCP connection that is open now has ended or become idle. The
     /// ports stay open.
     pub async fn settle(&self, within: Duration) {
+        self.holds.expire_all();
         let (done, settled) = oneshot::channel();
         self.commands.send(Command::Settle(within, done)).await;
         // An error means that the thread has already exited.
@@ -193,6 +209,7 @@ impl L4 {
     /// Closes all ports and then all connections; the store keeps its sockets. Connections that
     /// began after [`L4::settle`] and are in use get `within` to finish.
     pub async fn stop(&self, within: Duration) {
+        self.holds.expire_all();
         let (done, stopped) = oneshot::channel();
         self.commands.send(Command::Stop(within, done)).await;
         // An error means that the thread has already exited.
@@ -203,6 +220,11 @@ impl L4 {
     pub fn counts(&self) -> BTreeMap<ListenKey, PortCounts> {
         let published = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
         published.iter().map(|(key, counters)| (*key, counters.counts())).collect()
+    }
+
+    /// Returns the counts of the services that have had a held connection, by `<dep>/<service>`.
+    pub fn hold_counts(&self) -> Vec<(String, HoldCounts)> {
+        self.holds.counts()
     }
 }
 
@@ -329,9 +351,11 @@ impl Balancer {
         if Arc::ptr_eq(&table, &self.table) {
             return;
         }
-        for OpenPort { listener, .. } in self.open.values() {
-            listener.serve(table.clone());
-        }
+        self.node.holds.serve(&table, || {
+            for OpenPort { listener, .. } in self.open.values() {
+                listener.serve(table.clone());
+            }
+        });
         // Fallback ports are opened on demand, so the core never closes them.
         self.close_all(|key| key.is_fallback() && !table.ports.contains_key(key)).await;
         self.table = table;
@@ -425,7 +449,8 @@ mod tests {
     #[test]
     fn a_full_queue_fails_an_opening_and_keeps_the_closing_and_the_newest_table() {
         let (commands, mut inbox) = DriverQueue::new(2);
-        let l4 = L4 { commands, newest_table: Arc::default(), counters: Arc::default() };
+        let holds = Arc::new(Holds::new(Clock::new(), 0));
+        let l4 = L4 { commands, newest_table: Arc::default(), counters: Arc::default(), holds };
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 5432));
         let key = ListenKey { kind: ListenKind::Port(Protocol::Tcp), address };
         let (done, mut refused) = oneshot::channel();

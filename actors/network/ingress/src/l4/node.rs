@@ -4,6 +4,7 @@ use super::flow::InheritedFlows;
 use super::store::PortStore;
 use super::traffic::Connections;
 use super::udp::Session;
+use crate::holds::Holds;
 use jaco_ingress_core::{SessionGroup, UdpSessions};
 use jaco_kit::Clock;
 use std::cell::{Cell, RefCell};
@@ -18,6 +19,7 @@ pub(super) struct NodePorts {
     max: u64,
     /// The number of connections and sessions.
     pub(super) open: Cell<u64>,
+    pub(super) holds: Arc<Holds>,
     pub(super) tcp: Connections,
     /// Each task of a TCP connection holds a clone, also while it has no replica.
     pub(super) tcp_tasks: Rc<()>,
@@ -29,9 +31,10 @@ pub(super) struct NodePorts {
 }
 
 impl NodePorts {
-    pub(super) fn new(max: u64, store: Option<Arc<dyn PortStore>>) -> NodePorts {
+    pub(super) fn new(max: u64, store: Option<Arc<dyn PortStore>>, holds: Arc<Holds>) -> NodePorts {
         NodePorts {
-            clock: Clock::new(),
+            clock: holds.clock,
+            holds,
             max,
             open: Cell::new(0),
             tcp: Connections::default(),

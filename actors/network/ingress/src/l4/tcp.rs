@@ -5,20 +5,21 @@ use super::counters::add;
 use super::listener::{ConnectionPermit, Listener};
 use super::proxy_protocol::encode_header;
 use super::sys::set_client_option;
-use crate::hold::hold_while;
+use crate::holds::{Gate, Turn};
 use crate::tcp_socket::{self, reset};
 use jaco_ingress_core::{ConnectionAddrs, PortTarget, Service, idle_timeout};
 use jaco_kit::descriptors::Purpose;
 use jaco_kit::task;
+use jaco_model::request_hold::MAX_HOLD;
 use jaco_model::spec::Protocol;
 use socket2::{SockRef, TcpKeepalive, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// TCP keepalive idle time and probe interval.
 const KEEPALIVE: Duration = Duration::from_secs(30);
@@ -110,7 +111,12 @@ async fn proxy_connection(
         listener.log_drop("the port of a database admits only private addresses");
         return reset(&client);
     }
-    hold_while(|| listener.target().is_some_and(|(_, service)| service.awaits_successor)).await;
+    let mut turn = None;
+    if let Some(gate) = listener.closed_gate(addrs) {
+        // Boxed, so that it does not enlarge the future of other connections.
+        let Ok(released) = Box::pin(wait_at(&gate, &listener, &client)).await else { return };
+        turn = released;
+    }
     let Some((target, service)) = listener.target() else {
         add(&counters.no_upstream, 1);
         return reset(&client);
@@ -126,6 +132,7 @@ async fn proxy_connection(
         add(&counters.no_upstream, 1);
         return reset(&client);
     };
+    drop(turn);
     add(&counters.connections, 1);
     let idle = idle_timeout(Protocol::Tcp, &target.options);
     let ended = async {
@@ -147,6 +154,21 @@ async fn proxy_connection(
         reset(&client);
         reset(&upstream);
     }
+}
+
+/// Waits for the end of a hold, unless the queue is full.
+///
+/// # Errors
+/// Fails if the client resets the connection. After its FIN, it may still expect a reply.
+async fn wait_at(gate: &Gate, listener: &Listener, client: &TcpStream) -> io::Result<Option<Turn>> {
+    let Some(place) = listener.node.holds.enter(gate, 1) else { return Ok(None) };
+    let (outcome, turn) = tokio::select! {
+        biased;
+        _ = client.ready(Interest::ERROR) => return Err(io::ErrorKind::ConnectionReset.into()),
+        ended = place.wait(Instant::now() + MAX_HOLD) => ended,
+    };
+    place.leave(outcome);
+    Ok(turn)
 }
 
 /// Tries replicas until one accepts the connection.

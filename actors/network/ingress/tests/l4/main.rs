@@ -2,6 +2,7 @@
 
 mod entry;
 mod given_up;
+mod request_holds;
 mod retirement;
 mod shutdown;
 mod udp_sessions;
@@ -11,6 +12,7 @@ use jaco_ingress_core::{Endpoint, ListenKey, ListenKind, PortTarget, Service, Ta
 use jaco_kit::Clock;
 use jaco_model::spec::{PortOptions, Protocol, ProxyVersion};
 use jaco_model::{DeploymentName, Millis, NodeId, ServiceName, WallMs};
+use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::{Arc, mpsc};
@@ -75,12 +77,16 @@ impl Fixture {
             ready_since: WallMs(0),
             client_option: None,
         };
+        let mut awaited = BTreeSet::new();
+        if self.is_replacing && backends.is_empty() {
+            awaited.insert(name.clone());
+        }
         let service = Service {
             deployment,
             name,
             endpoints: backends.iter().map(endpoint).collect(),
             wanted: 2,
-            awaits_successor: self.is_replacing && backends.is_empty(),
+            awaited,
             drain_timeout,
         };
         let target = PortTarget {

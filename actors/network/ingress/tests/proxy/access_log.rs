@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 /// Waits until the file has `wanted` lines and returns them.
-async fn lines(path: &Path, wanted: usize) -> Vec<String> {
+pub(crate) async fn lines(path: &Path, wanted: usize) -> Vec<String> {
     let reading = async {
         loop {
             let text = std::fs::read_to_string(path).unwrap();

@@ -22,6 +22,7 @@ mod raw_targets;
 mod reach;
 mod refused_streams;
 mod rejections;
+mod request_holds;
 mod retirement;
 mod retry;
 mod route_options;

@@ -15,6 +15,7 @@ use jaco_model::spec::{RouteSpec, RouteTarget, TlsMode, UpstreamProtocol};
 use jaco_model::{
     DeploymentName, Generation, InstanceId, Millis, NodeId, ReplicaId, ServiceName, WallMs,
 };
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,7 +111,7 @@ pub(crate) fn table(
         name: service.clone(),
         endpoints: addresses.iter().enumerate().map(endpoint).collect(),
         wanted: 1,
-        awaits_successor: false,
+        awaited: BTreeSet::new(),
         drain_timeout: Millis::secs(30),
     };
     table.services.insert((deployment.clone(), service.clone()), Arc::new(replicas));

@@ -65,7 +65,7 @@ mod tests {
             deployment: "a".into(),
             name: "b".into(),
             endpoints: replicas.iter().map(endpoint).collect(),
-            awaits_successor: false,
+            awaited: BTreeSet::new(),
             wanted: 2,
             drain_timeout: Millis(0),
         };

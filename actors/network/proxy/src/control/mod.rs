@@ -18,6 +18,8 @@ use jaco_ingress_core::{Effect, Input, ListenKey, Table};
 use jaco_kit::{Branch, error_chain, task};
 use jaco_kit_core::OpId;
 use jaco_model::entity::FailingRoutes;
+use jaco_model::request_hold::{Quiesce, RunningRequests};
+use jaco_model::{ErrorCode, Fault};
 use jaco_proxy_core::{Pid, RetiredProxy, Stop};
 use socket2::Socket;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +30,9 @@ use tokio::sync::{Notify, Semaphore};
 
 /// The longest wait of a scrape for the proxy's counters.
 const STATS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest wait for the reply to a [`Quiesce`]. Another node waits for a second.
+const QUIESCE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// The longest wait of an exiting daemon for a change of proxies.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -198,6 +203,18 @@ impl ProxyHandle {
     pub fn stats(&self) -> Option<Stats> {
         let pid = self.0.exchange().serving?;
         self.0.launch.proxies.ask(pid, &Request::Own(OwnRequest::Stats), STATS_TIMEOUT)
+    }
+
+    /// Passes the call to the serving proxy. Without one, no request is running.
+    ///
+    /// # Errors
+    /// Fails if the proxy does not answer soon.
+    pub async fn quiesce(&self, call: &Quiesce) -> Result<RunningRequests, Fault> {
+        let Some(pid) = self.0.exchange().serving else { return Ok(RunningRequests::default()) };
+        let proxies = self.0.launch.proxies.clone();
+        let request = Request::Own(OwnRequest::Quiesce(call.clone()));
+        let reply = task::blocking(move || proxies.ask(pid, &request, QUIESCE_TIMEOUT)).await;
+        reply.ok_or_else(|| Fault::new(ErrorCode::Unreachable, "the proxy does not answer"))
     }
 
     /// Completes a change of proxies, and begins no other. If the daemon exited in the middle of

@@ -9,6 +9,7 @@ use jaco_ingress_core::{
     ListenError, ListenKey, ListenKind, SessionKey, Table, TableDelta, TableOrigin,
 };
 use jaco_kit::{Branch, Clock, task};
+use jaco_model::request_hold::{Quiesce, RunningRequests};
 use jaco_model::spec::Protocol;
 use jaco_proxy_core::{FlowRecord, LAST_REQUESTS, Remaining, Stop};
 use socket2::Socket;
@@ -77,6 +78,11 @@ impl Ingress {
         self.http.serve(table.clone());
     }
 
+    pub(super) fn quiesce(&self, call: &Quiesce) -> RunningRequests {
+        self.ports.quiesce(call);
+        self.http.quiesce(call)
+    }
+
     pub(super) async fn listen(&self, keys: Vec<ListenKey>) -> Vec<Result<(), ListenError>> {
         let mut results = Vec::new();
         for key in keys {
@@ -110,10 +116,9 @@ impl Ingress {
     }
 
     pub(super) fn stats(&self) -> Stats {
-        Stats {
-            http: self.http.stats_reader().read(),
-            ports: self.ports.counts().into_iter().collect(),
-        }
+        let mut http = self.http.stats_reader().read();
+        http.holds.extend(self.ports.hold_counts());
+        Stats { http, ports: self.ports.counts().into_iter().collect() }
     }
 
     pub(super) async fn connections(&self) -> u64 {

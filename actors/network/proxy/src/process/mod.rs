@@ -226,6 +226,7 @@ impl Proxy {
             }
             OwnRequest::Stats => reply(self.ingress.stats()),
             OwnRequest::FailingRoutes => reply(self.ingress.routes.failing()),
+            OwnRequest::Quiesce(call) => reply(self.ingress.quiesce(&call)),
         }
     }
 

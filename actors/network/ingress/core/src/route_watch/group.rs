@@ -6,6 +6,7 @@
 //! | `Suspect` | `Failing`, once it has been suspect for [`HOLD`] | `Serving` |
 //! | `Failing` | `Failing`; its cause changes after [`HOLD`] without the former one | `Serving` |
 
+use super::ROUND;
 use super::check::{Check, Extent, Probe, service_of, upstreams};
 use super::pacing::{Pacer, QUIET};
 use super::visits::{AbandonedStreak, Failure, Visits};
@@ -123,7 +124,9 @@ impl Group {
             }
             // A first start may take long, and is an outage only if visitors come.
             let is_first_start = !self.had_replicas
-                && service.is_some_and(|service| service.wanted > 0 && !service.awaits_successor);
+                && service.is_some_and(|service| {
+                    service.wanted > 0 && !service.awaited.contains(&service.name)
+                });
             if has_failed || !is_first_start {
                 self.fail(now, Failure { cause: RouteCause::NoReplica, is_auth });
             } else {
@@ -139,6 +142,14 @@ impl Group {
             self.check = None;
         }
         self.start_due_check(now, table, route, pacer)
+    }
+
+    /// Passes a round in which the requests are held. Neither its time nor its probes count.
+    pub(super) fn skip_round(&mut self, now: Mono) {
+        self.check = None;
+        if let Health::Suspect { since } = &mut self.health {
+            *since = since.plus(ROUND).min(now);
+        }
     }
 
     fn start_due_check(

@@ -19,6 +19,7 @@ use check::{service_of, upstreams};
 use group::{Group, GroupKey};
 use jaco_kit_core::Mono;
 use jaco_model::entity::{FailingRoutes, RouteCause};
+use jaco_state::ServiceKey;
 use pacing::{Pacer, is_asked_from_here};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,6 +40,7 @@ pub struct RouteWatch {
     groups: BTreeMap<GroupKey, Group>,
     pacer: Pacer,
     lacks_listeners: bool,
+    hold_ends: BTreeMap<ServiceKey, Mono>,
     first_round: Option<Mono>,
     last_round: Mono,
 }
@@ -47,6 +49,12 @@ impl RouteWatch {
     /// A proxy without listeners watches only the services that get their routine requests from it.
     pub fn set_listening(&mut self, is_listening: bool) {
         self.lacks_listeners = !is_listening;
+    }
+
+    /// Takes the result of [`RequestHolds::ends`](crate::RequestHolds::ends). A route is not judged
+    /// while its requests are held.
+    pub fn set_hold_ends(&mut self, hold_ends: BTreeMap<ServiceKey, Mono>) {
+        self.hold_ends = hold_ends;
     }
 
     /// Returns the probes to send. `take_visits` returns a route's requests since the last round.
@@ -76,8 +84,13 @@ impl RouteWatch {
         self.groups.retain(|key, _| watched.contains_key(key));
         let mut probes = Vec::new();
         for (key, (route, visits)) in watched {
+            let is_held = self.is_held(now, route);
             let group = self.groups.entry(key.clone()).or_insert_with(|| Group::new(now, key));
-            probes.extend(group.round(now, table, route, visits, &mut self.pacer));
+            if is_held {
+                group.skip_round(now);
+            } else {
+                probes.extend(group.round(now, table, route, visits, &mut self.pacer));
+            }
         }
         probes
     }
@@ -103,6 +116,14 @@ impl RouteWatch {
     fn watches(&self, table: &Table, route: &Route) -> bool {
         let mut services = upstreams(route).filter_map(|(upstream, _)| service_of(table, upstream));
         !self.lacks_listeners || services.any(is_asked_from_here)
+    }
+
+    fn is_held(&self, now: Mono, route: &Route) -> bool {
+        upstreams(route).any(|(upstream, _)| {
+            let Some(target) = &upstream.spec.target else { return false };
+            let key = (upstream.deployment.clone(), target.service.clone());
+            self.hold_ends.get(&key).is_some_and(|end| now < *end)
+        })
     }
 
     fn was_stalled(&self, now: Mono) -> bool {

@@ -6,6 +6,8 @@ mod limits;
 mod load_balancer;
 mod matching;
 mod name_index;
+mod planned_stops;
+mod request_holds;
 mod reserves;
 mod route_watch;
 mod support;

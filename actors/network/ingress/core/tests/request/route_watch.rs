@@ -9,6 +9,7 @@ use jaco_model::entity::RouteCause::{
     self, Closed, NoReplica, Protocol, Refused, Timeout, Unreachable,
 };
 use jaco_model::spec::{ForwardAuth, RouteTarget, TlsMode, UpstreamProtocol};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Two domains for three replicas of `web`, behind the auth service `login`.
@@ -46,7 +47,7 @@ impl Site {
             deployment: "shop".into(),
             name: name.into(),
             endpoints: endpoints(&[true, false, false][..ready]),
-            awaits_successor: false,
+            awaited: BTreeSet::new(),
             wanted,
             drain_timeout: Millis(0),
         };
@@ -236,6 +237,18 @@ fn only_a_long_and_unwanted_lack_of_replicas_is_an_alarm() {
         site.scale("web", 0, wanted);
         site.run(seconds, |_| Ok(()));
         assert_eq!(site.has_alarmed, alarms, "{wanted} wanted for {seconds} s");
+    }
+}
+
+#[test]
+fn a_planned_absence_fails_only_from_the_end_of_its_hold() {
+    for service in ["web", "login"] {
+        let mut site = Site::serving();
+        site.scale(service, 0, 1);
+        let end = later(site.second + 30);
+        site.watch.set_hold_ends([(("shop".into(), service.into()), end)].into());
+        assert_eq!(site.run(65, |_| Ok(())), None, "{service}");
+        assert_eq!(site.run(15, |_| Ok(())), Some(NoReplica), "{service}");
     }
 }
 

@@ -1,11 +1,13 @@
 //! Addresses and TLS parameters of an established downstream connection.
 
 use super::connection_state::ConnectionState;
+use super::sys;
 use crate::http::config::Config;
 use crate::http::headers::ForwardingCache;
 use jaco_ingress_core::ConnectionAddrs;
 use std::cell::RefCell;
 use std::net::SocketAddr;
+use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +24,8 @@ pub(crate) struct ConnectionInfo {
     pub(crate) tls: Option<TlsInfo>,
     /// True if a trusted proxy or a PROXY protocol balancer opened the connection.
     pub(super) is_proxy: bool,
+    /// The socket of an HTTP/1 connection, which outlives the wait for each of its responses.
+    pub(super) http1_socket: Option<RawFd>,
     pub(crate) state: Arc<ConnectionState>,
     /// Forwarding headers of the last request.
     pub(crate) forwarding_cache: RefCell<Option<ForwardingCache>>,
@@ -40,6 +44,7 @@ impl ConnectionInfo {
             default_domain: None,
             tls: None,
             is_proxy,
+            http1_socket: None,
             state,
             forwarding_cache: RefCell::default(),
         }
@@ -48,6 +53,12 @@ impl ConnectionInfo {
     /// The name that the connection's certificate was chosen by; `None` without TLS.
     pub(crate) fn certificate_name(&self) -> Option<&str> {
         self.name.as_deref().or(self.default_domain.as_deref())
+    }
+
+    /// Returns true if an HTTP/1 client has closed its side. hyper ends the request in that case, but
+    /// does not notice it behind an unread body.
+    pub(crate) fn has_client_closed(&self) -> bool {
+        self.http1_socket.is_some_and(sys::has_peer_closed)
     }
 
     /// Longest time between two requests.

@@ -21,7 +21,7 @@ use tokio::io::AsyncWriteExt;
 
 /// Serves a connection until it ends.
 pub(crate) async fn serve<S: DownstreamIo>(worker: Rc<Worker>, stream: S, info: ConnectionInfo) {
-    let info = Rc::new(info);
+    let info = Rc::new(ConnectionInfo { http1_socket: Some(stream.socket()), ..info });
     let config = &worker.shared.config;
     let header = config.header_timeout;
     let idle = info.idle_timeout(config);

@@ -13,6 +13,7 @@ use jaco_kit_core::Mono;
 use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
+use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -48,6 +49,8 @@ const PARK_AFTER: Duration = Duration::from_millis(200);
 pub(crate) trait DownstreamIo: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     /// Ready when there may be something to read.
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<()>;
+
+    fn socket(&self) -> RawFd;
 }
 
 impl DownstreamIo for TcpStream {
@@ -55,12 +58,20 @@ impl DownstreamIo for TcpStream {
         // An error is reported by the following read.
         self.poll_read_ready(cx).map(drop)
     }
+
+    fn socket(&self) -> RawFd {
+        self.as_raw_fd()
+    }
 }
 
 /// Only correct while the TLS session has no buffered input.
 impl DownstreamIo for Box<TlsStream<TcpStream>> {
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.get_ref().0.poll_readable(cx)
+    }
+
+    fn socket(&self) -> RawFd {
+        self.get_ref().0.socket()
     }
 }
 

@@ -25,6 +25,9 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 
+/// The bytes of a request body that a client may send before the proxy reads any.
+pub(crate) const STREAM_WINDOW: u32 = 256 * 1024;
+
 /// The reason for closing a connection gracefully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CloseReason {
@@ -125,7 +128,7 @@ fn builder() -> hyper::server::conn::http2::Builder<LocalExecutor> {
         .max_concurrent_streams(128)
         // The list size includes an overhead of 32 bytes per field (RFC 9113, 6.5.2).
         .max_header_list_size((MAX_HEAD_LEN + 32 * MAX_FIELDS) as u32)
-        .initial_stream_window_size(256 * 1024)
+        .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(1024 * 1024)
         .max_send_buf_size(256 * 1024)
         // After a network stall, many requests can arrive together with their resets.

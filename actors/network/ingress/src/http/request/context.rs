@@ -1,6 +1,8 @@
 //! The state of one request, and its entry in the metrics and the access log.
 
 use super::forward_auth::Approval;
+use super::hold;
+use crate::holds::RunningRequest;
 use crate::http::body::Body;
 use crate::http::body::expect_continue::UnsentBodyGuard;
 use crate::http::body::timeout::UploadProgress;
@@ -30,6 +32,7 @@ use tokio::time::Instant;
 
 /// nginx's status for a client that disconnected before the response. It is logged, never sent.
 const CLIENT_CLOSED: u16 = 499;
+pub(super) const CLIENT_CLOSED_REASON: &str = "client_closed";
 
 /// The state of one request, from its head to the end of the response.
 pub(crate) struct RequestContext {
@@ -45,6 +48,12 @@ pub(crate) struct RequestContext {
     pub(super) uri: Uri,
     pub(super) version: Version,
     pub(super) began: Instant,
+    /// The time in request holds. `None` unless the request has waited in one.
+    pub(super) held: Cell<Option<Duration>>,
+    /// See [`hold::weight_of`].
+    pub(super) hold_weight: usize,
+    /// Makes a planned stop wait, until the response ends or turns out to be a stream.
+    pub(super) running: Option<RunningRequest>,
     pub(super) route_state: Option<Rc<RouteState>>,
     /// `None` unless an auth service has allowed the request.
     pub(super) approval: Option<Box<Approval>>,
@@ -73,7 +82,7 @@ impl Drop for RequestContext {
             return;
         }
         if self.reason.is_empty() {
-            self.reason = "client_closed";
+            self.reason = CLIENT_CLOSED_REASON;
             self.record_abandoned();
         }
         if let Ok(status) = StatusCode::from_u16(CLIENT_CLOSED) {
@@ -121,6 +130,9 @@ impl RequestContext {
             uri: request.uri().clone(),
             version: request.version(),
             began: Instant::now(),
+            held: Cell::new(None),
+            hold_weight: hold::weight_of(request),
+            running: None,
             route_state: None,
             approval: None,
             attempts: Cell::new(0),
@@ -173,6 +185,7 @@ impl RequestContext {
             return;
         }
         drop(self.upstream_guards.take());
+        drop(self.running.take());
         if !is_complete && self.reason.is_empty() {
             self.reason = self.upload.as_ref().map_or("", |upload| upload.abort_reason());
         }
@@ -185,6 +198,9 @@ impl RequestContext {
             .as_ref()
             .map_or(&shared.unrouted, |route_state| &route_state.counters.requests);
         requests.count(&self.method, status, took, self.upstream);
+        if self.held.get().is_some() {
+            requests.count_held();
+        }
         decrement(&shared.counters.active);
         self.log(status, is_complete, bytes, took);
         if let Some(span) = self.span.take() {
@@ -202,7 +218,7 @@ impl RequestContext {
             target: self.uri.path_and_query().map_or("/", |target| target.as_str()),
             accept: self.reply_ctx.accept(),
             has_body: self.upload.is_some(),
-            waited: self.began.elapsed(),
+            waited: self.began.elapsed().saturating_sub(self.held_time()),
         };
         if awaits_replica && request.is_failure() {
             route_state.counters.visits.record_abandoned();
@@ -260,6 +276,7 @@ impl RequestContext {
             bytes_out: bytes,
             duration_us: micros(took),
             upstream_us: self.upstream.map(micros),
+            held_us: self.held.get().map(micros),
             attempts: self.attempts.get(),
             deployment: self.route().map(|route| route.deployment.to_string()),
             service: target.map(|target| target.service.to_string()),

@@ -1,9 +1,9 @@
 //! Rewrites a request for its upstream, and the upstream's response for the client.
 
 use super::context::RequestContext;
+use super::hold::{Admission, Recipient};
 use super::tunnel::{self, TunnelOptions};
 use super::upgrade::Upgrade;
-use crate::hold::hold_while;
 use crate::http::body::Body;
 use crate::http::body::expect_continue;
 use crate::http::body::gzip;
@@ -45,15 +45,17 @@ impl RequestContext {
     /// Proxies the request to a replica of the route's service.
     pub(crate) async fn forward(
         &mut self,
-        route_state: &RouteState,
-        route: &Route,
+        route_state: &Rc<RouteState>,
         request: &mut Request<Body>,
         path: &str,
     ) -> Result<Box<Response<Body>>, LocalReply> {
+        let admission = self.admit(route_state, Recipient::Service).await?;
+        let Admission { route_state, upstreams, running, release } =
+            admission.ok_or_else(LocalReply::no_upstream)?;
+        self.running = running;
+        let route = &*route_state.route;
         let options = &route.spec.options;
-        let no_route = || LocalReply::new(StatusCode::NOT_FOUND, "no_route");
-        let target = route.spec.target.as_ref().ok_or_else(no_route)?;
-        let upstreams = self.upstreams(route_state).await.ok_or_else(LocalReply::no_upstream)?;
+        let target = route.spec.target.as_ref().ok_or_else(LocalReply::no_upstream)?;
         let is_http2 = match target.protocol {
             UpstreamProtocol::H2c | UpstreamProtocol::Grpc => true,
             // gRPC needs HTTP/2 even if the route does not declare it.
@@ -78,7 +80,7 @@ impl RequestContext {
         let id = &self.reply_ctx.id;
         let forward_ctx = ForwardContext {
             worker: &self.worker,
-            route_state,
+            route_state: &route_state,
             upstreams: &upstreams,
             options,
             port: target.port,
@@ -91,6 +93,7 @@ impl RequestContext {
             forwarding: template.map(|template| EncodedForwardingHeaders { template, host, id }),
             attempts: &self.attempts,
             span: self.span.as_ref(),
+            release,
         };
         let sent = Instant::now();
         let outcome = match response_options.deadline {
@@ -104,24 +107,11 @@ impl RequestContext {
             }
         };
         self.expects_continue = expects_continue && !forward_ctx.upload.is_requested();
+        drop(forward_ctx);
         let upstream_response = outcome?;
         self.upstream = Some(sent.elapsed());
         self.served = Some((upstreams.clone(), upstream_response.at));
         self.rewrite_response(route, upstream_response, upgrade, &upstreams, response_options)
-    }
-
-    /// Returns the route's upstreams, first waiting if the only replica is being replaced.
-    pub(super) async fn upstreams(&self, route_state: &RouteState) -> Option<Rc<UpstreamSet>> {
-        let shared = self.shared();
-        let upstreams = route_state.upstreams(&self.table, &shared.config, &shared.registry)?;
-        if !upstreams.awaits_successor() {
-            return Some(upstreams);
-        }
-        // The request's own table never changes, so poll the current one.
-        let newest =
-            || route_state.upstreams(&shared.table.load(), &shared.config, &shared.registry);
-        hold_while(|| newest().is_some_and(|upstreams| upstreams.awaits_successor())).await;
-        newest()
     }
 
     /// Takes the request's body, and applies the route's size limit and timeouts to it.
@@ -158,10 +148,11 @@ impl RequestContext {
         }
     }
 
-    /// Returns the deadline of the whole request. It does not apply to upgraded connections.
+    /// Returns the deadline of the whole request. It does not apply to upgraded connections, and
+    /// held time does not count.
     fn deadline(&self, options: &RouteOptions) -> Option<Instant> {
         let timeout = Some(options.timeouts.request.std()).filter(|timeout| !timeout.is_zero())?;
-        Some(self.began + timeout)
+        Some(self.began + self.held_time() + timeout)
     }
 
     /// Returns the TLS parameters of an HTTPS upstream. The server name is the route's literal
@@ -267,6 +258,9 @@ impl RequestContext {
         let options = &route.spec.options;
         let is_switch = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let kind = BodyKind::of(response.headers());
+        if is_switch || kind != BodyKind::Document {
+            self.running = None;
+        }
         // The upstream's alternative services do not apply to the proxy's address.
         headers::strip_hop_by_hop(response.headers_mut(), &["alt-svc"]);
         if headers::has_rules(&options.response_headers) {

@@ -7,6 +7,7 @@
 //! | is absent, fails or is late | gets 503, 502 or 504 |
 
 use super::context::RequestContext;
+use super::hold::{Admission, Recipient};
 use crate::http::body::Body;
 use crate::http::body::timeout::{BodyTimeout, UploadProgress};
 use crate::http::headers;
@@ -65,7 +66,9 @@ impl RequestContext {
             let copied = if route.has_service_of(guard) { &auth.copy_headers[..] } else { &[] };
             replaced.extend_from_slice(copied);
             for path in &paths {
-                let asking = self.ask(guard, auth, self.auth_request(auth, path, headers)?);
+                // Outside the timeout, for which held time does not count.
+                let admission = self.admit_to_auth_service(guard).await?;
+                let asking = self.ask(admission, self.auth_request(auth, path, headers)?);
                 let late = |_| Err(LocalReply::new(StatusCode::GATEWAY_TIMEOUT, "auth_timeout"));
                 let response = tokio::time::timeout(auth.timeout.std(), asking).await;
                 let response = response.unwrap_or_else(late)?;
@@ -77,6 +80,12 @@ impl RequestContext {
         }
         remove_listed(headers, &replaced);
         Ok(None)
+    }
+
+    async fn admit_to_auth_service(&self, guard: &Route) -> Result<Admission, LocalReply> {
+        let route_state = self.route_state(guard.auth_route.as_ref().ok_or_else(absent)?);
+        let admission = self.admit(&route_state, Recipient::AuthService).await?;
+        admission.filter(|admitted| !admitted.upstreams.endpoints().is_empty()).ok_or_else(absent)
     }
 
     /// Builds the request to the auth service: a GET without a body that describes the client's.
@@ -131,21 +140,16 @@ impl RequestContext {
     /// Sends `request` to a replica of the auth service, with the pool and the retries of any route.
     async fn ask(
         &self,
-        guard: &Route,
-        auth: &ForwardAuth,
+        admission: Admission,
         mut request: Request<Body>,
     ) -> Result<Response<Body>, LocalReply> {
-        let absent = || LocalReply::unavailable("auth_unavailable", 5);
-        let route_state = self.route_state(guard.auth_route.as_ref().ok_or_else(absent)?);
-        let upstreams = self.upstreams(&route_state).await;
-        let upstreams =
-            upstreams.filter(|upstreams| !upstreams.endpoints().is_empty()).ok_or_else(absent)?;
+        let Admission { route_state, upstreams, running: _running, release } = admission;
         let forward_ctx = ForwardContext {
             worker: &self.worker,
             route_state: &route_state,
             upstreams: &upstreams,
             options: &route_state.route.spec.options,
-            port: auth.port,
+            port: route_state.route.spec.target.as_ref().ok_or_else(absent)?.port,
             tls: None,
             is_http2: false,
             affinity: 0,
@@ -155,6 +159,7 @@ impl RequestContext {
             forwarding: None,
             attempts: &Cell::new(0),
             span: self.span.as_ref(),
+            release,
         };
         let now = tokio::time::Instant::now();
         let sent = retry::send(&forward_ctx, &mut request, now).await.map_err(|_| failed())?;
@@ -213,6 +218,10 @@ fn strip_hop_by_hop_except(fields: &mut HeaderMap, kept: HeaderName) {
     if let Some(value) = value {
         fields.insert(kept, value);
     }
+}
+
+fn absent() -> LocalReply {
+    LocalReply::unavailable("auth_unavailable", 5)
 }
 
 fn failed() -> LocalReply {

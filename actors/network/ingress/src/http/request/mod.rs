@@ -5,6 +5,7 @@ pub(super) mod basic_auth;
 mod context;
 mod forward;
 mod forward_auth;
+mod hold;
 mod legacy_hash;
 pub(super) mod pipeline;
 mod preflight;

@@ -1,7 +1,7 @@
 //! The stages of a request, in order: validation, built-in paths (health, ACME), routing, access
 //! control, forwarding.
 
-use super::context::RequestContext;
+use super::context::{CLIENT_CLOSED_REASON, RequestContext};
 use super::forward_auth::remove_listed;
 use crate::http::body::Body;
 use crate::http::downstream::connection_info::ConnectionInfo;
@@ -43,6 +43,10 @@ pub(crate) async fn respond(
     ctx.span = spans::start_request(request.headers_mut());
     let mut response = match ctx.handle(request).await {
         Ok(response) => response,
+        Err(reply) if reply.reason == CLIENT_CLOSED_REASON && ctx.upload.is_none() => {
+            // It has left during a hold. Dropping the context records that, as when hyper notices it.
+            return Box::new(reply.into_response(&ctx.reply_ctx, None));
+        }
         Err(reply) => {
             ctx.reason = reply.reason;
             if reply.status.as_u16() >= 400 {
@@ -161,10 +165,13 @@ impl RequestContext {
         }
         self.check_maintenance(&route)?;
         self.check_redirect_and_size(&route, request, &path)?;
-        if is_preflight {
-            return Box::pin(self.forward_preflight(&route_state, &route, request, &path)).await;
+        if route.spec.target.is_none() {
+            return Err(LocalReply::new(StatusCode::NOT_FOUND, "no_route"));
         }
-        self.forward(&route_state, &route, request, &path).await
+        if is_preflight {
+            return Box::pin(self.forward_preflight(&route_state, request, &path)).await;
+        }
+        self.forward(&route_state, request, &path).await
     }
 
     pub(super) fn route_state(&self, route: &Arc<Route>) -> Rc<RouteState> {

@@ -18,6 +18,7 @@ use hyper::header::{
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use jaco_ingress_core::Route;
 use jaco_model::spec::BasicAuth;
+use std::rc::Rc;
 
 /// The headers that a forwarded preflight keeps, besides those of CORS. Others could override the
 /// method or carry a session.
@@ -67,8 +68,7 @@ impl RequestContext {
     /// Forwards a preflight without its query, and responds with 204 and the service's CORS headers.
     pub(super) async fn forward_preflight(
         &mut self,
-        route_state: &RouteState,
-        route: &Route,
+        route_state: &Rc<RouteState>,
         request: &mut Request<Body>,
         path: &str,
     ) -> Result<Box<Response<Body>>, LocalReply> {
@@ -80,7 +80,7 @@ impl RequestContext {
         *request.uri_mut() =
             Uri::from_parts(target).map_err(|_| LocalReply::bad_request("bad_path"))?;
         retain_cors(request.headers_mut(), &KEPT);
-        let mut answer = self.forward(route_state, route, request, path).await?;
+        let mut answer = self.forward(route_state, request, path).await?;
         let mut response = Box::new(Response::new(Body::empty()));
         *response.status_mut() = StatusCode::NO_CONTENT;
         // A browser takes the absence of CORS headers as a refusal.

@@ -47,6 +47,8 @@ pub(crate) struct LogEntry<'a> {
     pub(crate) bytes_out: u64,
     pub(crate) duration_us: u64,
     pub(crate) upstream_us: Option<u64>,
+    /// The part of the duration in which the request was held.
+    pub(crate) held_us: Option<u64>,
     pub(crate) attempts: u32,
     pub(crate) deployment: Option<String>,
     pub(crate) service: Option<String>,
@@ -88,6 +90,7 @@ impl LogEntry<'_> {
             bytes_out = self.bytes_out,
             duration_us = self.duration_us,
             upstream_us = self.upstream_us,
+            held_us = self.held_us,
             attempts = self.attempts,
             deployment = self.deployment,
             service = self.service,

@@ -35,6 +35,7 @@ pub(crate) struct RequestMetrics {
     by_method: [OnceLock<Box<StatusCounters>>; METHODS.len()],
     took: Histogram,
     upstream: Histogram,
+    held: AtomicU64,
 }
 
 /// Response counts of one method, by status.
@@ -62,6 +63,11 @@ impl RequestMetrics {
         }
     }
 
+    /// Records that a finished request has waited in a hold.
+    pub(crate) fn count_held(&self) {
+        self.held.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Returns the number of finished requests that an upstream has answered.
     pub(crate) fn answered(&self) -> u64 {
         self.upstream.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).sum()
@@ -72,6 +78,7 @@ impl RequestMetrics {
             responses: Vec::new(),
             total: self.took.read(),
             upstream: self.upstream.read(),
+            held: self.held.load(Ordering::Relaxed),
         };
         for (method, answers) in METHODS.into_iter().zip(&self.by_method) {
             let answers = answers.get().into_iter().flat_map(|answers| answers.iter());
@@ -131,6 +138,8 @@ pub struct RequestCounts {
     pub total: Durations,
     /// Time from forwarding the request to the upstream's response head.
     pub upstream: Durations,
+    /// The requests that have waited in a hold.
+    pub held: u64,
 }
 
 impl RequestCounts {

@@ -2,6 +2,7 @@
 
 use super::counters::Counts;
 use super::request_metrics::RequestCounts;
+use crate::holds::HoldCounts;
 use crate::http::shared::Shared;
 use jaco_model::DeploymentName;
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,8 @@ pub struct StatsSnapshot {
     pub unlogged: u64,
     /// Eligible and desired replicas of each routed or published service, by `<dep>/<service>`.
     pub upstreams: BTreeMap<String, (u64, u64)>,
+    /// The services that have had a held request, by `<dep>/<service>`.
+    pub holds: Vec<(String, HoldCounts)>,
 }
 
 /// The statistics of one route.
@@ -79,6 +82,7 @@ impl StatsReader {
             rejected: shared.rejections.read(),
             unlogged: shared.access_log.skipped(),
             upstreams: upstreams.collect(),
+            holds: shared.holds.counts(),
         }
     }
 }

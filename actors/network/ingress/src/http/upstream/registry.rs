@@ -5,7 +5,8 @@
 //! changed.
 
 use super::wait_queue::WaitQueue;
-use crate::http::config::Config;
+use crate::holds::Gate;
+use crate::http::shared::Shared;
 use crate::http::telemetry::request_metrics::RequestMetrics;
 use crate::http::telemetry::visits::VisitCounter;
 use jaco_ingress_core::request::{EndpointState, RateLimiter, RetryBudget, sticky};
@@ -124,6 +125,7 @@ pub(crate) struct UpstreamSet {
     /// Parallel to the service's endpoints.
     pub(crate) loads: Vec<Arc<EndpointState>>,
     pub(crate) queue: Arc<WaitQueue>,
+    pub(crate) gate: Arc<Gate>,
     /// The cookie value of each endpoint; empty without sticky sessions.
     pub(crate) cookie_values: Vec<String>,
 }
@@ -131,10 +133,6 @@ pub(crate) struct UpstreamSet {
 impl UpstreamSet {
     pub(crate) fn endpoints(&self) -> &[Endpoint] {
         &self.service.endpoints
-    }
-
-    pub(crate) fn awaits_successor(&self) -> bool {
-        self.service.awaits_successor
     }
 
     /// Returns true if the replica at index `at` is no longer in `table`.
@@ -177,12 +175,7 @@ impl RouteState {
     }
 
     /// Returns the route's upstreams in `table`, from the cache if the service is unchanged.
-    pub(crate) fn upstreams(
-        &self,
-        table: &Arc<Table>,
-        config: &Config,
-        registry: &UpstreamRegistry,
-    ) -> Option<Rc<UpstreamSet>> {
+    pub(crate) fn upstreams(&self, table: &Arc<Table>, shared: &Shared) -> Option<Rc<UpstreamSet>> {
         let mut resolved = self.upstreams.borrow_mut();
         let before = resolved.as_ref();
         if let Some(same) = before.filter(|resolved| resolved.table.as_ptr() == Arc::as_ptr(table))
@@ -194,7 +187,7 @@ impl RouteState {
         let upstreams =
             match before.filter(|resolved| Arc::ptr_eq(&resolved.upstreams.service, service)) {
                 Some(same) => same.upstreams.clone(),
-                None => Rc::new(self.build_upstreams(service, target.port, config, registry)),
+                None => Rc::new(self.build_upstreams(service, target.port, shared)),
             };
         resolved.replace(ResolvedUpstreams {
             table: Arc::downgrade(table),
@@ -203,13 +196,8 @@ impl RouteState {
         Some(upstreams)
     }
 
-    fn build_upstreams(
-        &self,
-        service: &Arc<Service>,
-        port: u16,
-        config: &Config,
-        registry: &UpstreamRegistry,
-    ) -> UpstreamSet {
+    fn build_upstreams(&self, service: &Arc<Service>, port: u16, shared: &Shared) -> UpstreamSet {
+        let Shared { config, registry, holds, .. } = shared;
         let instances = service.endpoints.iter().map(|endpoint| &endpoint.instance);
         let cookie_values = if self.route.spec.options.sticky.is_some() {
             instances.map(|instance| sticky::mark(&config.cookie_key, instance)).collect()
@@ -220,6 +208,7 @@ impl RouteState {
             service: service.clone(),
             loads: registry.endpoint_states(service, port, config.clock.mono()),
             queue: registry.queue(service, port),
+            gate: holds.gate((service.deployment.clone(), service.name.clone())),
             cookie_values,
         }
     }

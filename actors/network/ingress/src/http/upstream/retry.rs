@@ -6,6 +6,7 @@ use super::http1::connection::UpstreamConnection;
 use super::http1::{self, AttemptResponse, OutgoingRequest};
 use super::pool::PoolHandle;
 use super::registry::{RouteState, UpstreamPermit, UpstreamSet};
+use crate::holds::Turn;
 use crate::http::body::Body;
 use crate::http::body::error::BodyError;
 use crate::http::body::expect_continue::{ContinueGate, UnsentBodyGuard};
@@ -55,11 +56,27 @@ pub(crate) struct ForwardContext<'a> {
     pub(crate) attempts: &'a Cell<u32>,
     /// The span of a request that is traced.
     pub(crate) span: Option<&'a Span>,
+    /// `None` unless the request was held.
+    pub(crate) release: Option<Box<Release>>,
+}
+
+/// The privileges of a request that comes out of a hold together with many others.
+pub(crate) struct Release {
+    pub(crate) turn: Cell<Option<Turn>>,
+    /// The end of the time that the request may wait in total.
+    pub(crate) deadline: Instant,
 }
 
 impl ForwardContext<'_> {
     fn key(&self, at: usize) -> UpstreamKey {
         UpstreamKey { to: self.upstreams.address(at, self.port), tls: self.tls.clone() }
+    }
+
+    /// Lets the next released request connect.
+    fn end_turn(&self) {
+        if let Some(release) = &self.release {
+            release.turn.set(None);
+        }
     }
 }
 
@@ -90,6 +107,8 @@ pub(crate) async fn send(
     mut now: Instant,
 ) -> Result<UpstreamResponse, LocalReply> {
     if !request.body().is_end_stream() && request.body().size_hint().exact() == Some(0) {
+        // A client that never ends its body must not keep the others waiting.
+        ctx.end_turn();
         drain_empty(ctx, request.body_mut()).await?;
         now = Instant::now();
     }
@@ -195,7 +214,10 @@ async fn wait_for_replica(
 ) -> Result<(usize, UpstreamPermit), LocalReply> {
     let queue = &ctx.upstreams.queue;
     let overload = || LocalReply::unavailable("overload", 1);
-    let waiter = queue.enter().ok_or_else(overload)?;
+    let waiter = match &ctx.release {
+        Some(release) => queue.enter_released(release.deadline),
+        None => queue.enter().ok_or_else(overload)?,
+    };
     loop {
         // Register before checking, so that a permit released in between is not missed.
         let mut notified = pin!(queue.notified());
@@ -268,12 +290,14 @@ async fn attempt(
         let tried = if ctx.is_http2 {
             let pooled = pool.http2(&key, connector).await;
             let pooled = pooled.map_err(|error| connect_failed(ctx, load, &key, &error))?;
+            ctx.end_turn();
             // Boxed, so that it does not enlarge the future of HTTP/1 requests.
             let sending = Box::pin(send_http2(ctx, &key, pooled.connection, replayable));
             (sending.await, pooled.is_reused)
         } else {
             let pooled = pool.http1(&key, connector, now, replayable.is_safe).await;
             let pooled = pooled.map_err(|error| connect_failed(ctx, load, &key, &error))?;
+            ctx.end_turn();
             let outgoing = OutgoingRequest {
                 began: if pooled.is_reused { now } else { Instant::now() },
                 head: replayable.head,

@@ -33,6 +33,12 @@ impl WaitQueue {
         Some(Waiter { queue, until: Instant::now() + MAX_WAIT })
     }
 
+    /// Admits a request after a hold, also to a full queue. Few of those have their turn at once.
+    pub(crate) fn enter_released(self: &Arc<Self>, deadline: Instant) -> Waiter {
+        self.waiting.fetch_add(1, Relaxed);
+        Waiter { queue: self.clone(), until: deadline.max(Instant::now() + MAX_WAIT) }
+    }
+
     /// Completes when the waiter should try to acquire a replica again.
     pub(crate) fn notified(&self) -> Notified<'_> {
         self.notify.notified()
