@@ -141,6 +141,7 @@ fn route_reading(route: RouteStats) -> (RouteKey, Requests) {
     }
     requests.client_errors = route.requests.of_class(4);
     requests.server_errors = route.requests.of_class(5);
+    requests.held = route.requests.held;
     (RouteKey { domain: route.domain, path: route.path, deployment: route.deployment }, requests)
 }
 

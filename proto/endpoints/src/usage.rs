@@ -98,6 +98,9 @@ pub struct RouteUsage {
     pub client_errors_per_second: Vec<Option<f64>>,
     /// Responses with a status of 500 or above.
     pub server_errors_per_second: Vec<Option<f64>>,
+    /// Requests that have waited for the end of a planned stop.
+    #[serde(default)]
+    pub held_per_second: Vec<Option<f64>>,
     pub p50_ms: Vec<Option<f64>>,
     pub p95_ms: Vec<Option<f64>>,
     pub p99_ms: Vec<Option<f64>>,

@@ -26,6 +26,7 @@ pub(super) fn record_proxy(stats: &StatsSnapshot) {
     record_requests(stats);
     record_rejections(stats);
     record_upstreams(stats);
+    record_holds(stats);
 }
 
 pub(super) fn record_retired(retired: &[RetiredProxy]) {
@@ -66,6 +67,24 @@ fn record_upstreams(stats: &StatsSnapshot) {
         for (label, count) in [("true", eligible), ("false", wanted.saturating_sub(eligible))] {
             gauge!("jaco_ingress_upstreams", "service" => service.clone(), "eligible" => label)
                 .set(count as f64);
+        }
+    }
+}
+
+/// The requests and the connections of one service add up.
+fn record_holds(stats: &StatsSnapshot) {
+    for (service, counts) in &stats.holds {
+        let labels = [("service", service.clone())];
+        gauge!("jaco_ingress_held_requests", &labels).increment(counts.waiting as f64);
+        gauge!("jaco_ingress_held_seconds_total", &labels).increment(counts.waited.as_secs_f64());
+        for (outcome, count) in [
+            ("released", counts.released),
+            ("expired", counts.expired),
+            ("queue_full", counts.queue_full),
+            ("client_left", counts.client_left),
+        ] {
+            counter!("jaco_ingress_held_total", "service" => service.clone(), "outcome" => outcome)
+                .increment(count);
         }
     }
 }
@@ -121,7 +140,8 @@ mod tests {
     use super::*;
     use crate::metrics::render_once;
     use crate::metrics::tests::samples;
-    use jaco_ingress::{RequestCounts, RouteStats};
+    use jaco_ingress::{HoldCounts, RequestCounts, RouteStats};
+    use std::time::Duration;
 
     fn counts(answers: &[(&str, &str, u64)]) -> RequestCounts {
         let answers = answers
@@ -162,6 +182,22 @@ mod tests {
             r#"{service="shop/web",eligible="true"} 1"#,
         ];
         assert_eq!(samples(&text, "jaco_ingress_upstreams"), expected);
+    }
+
+    #[test]
+    fn held_requests_and_connections_of_a_service_add_up() {
+        let waited = Duration::from_millis(1_250);
+        let counts = HoldCounts { waiting: 2, released: 3, waited, ..HoldCounts::default() };
+        let holds = vec![("shop/web".to_owned(), counts); 2];
+        let stats = StatsSnapshot { holds, ..StatsSnapshot::default() };
+        let text = render_once(|| record_proxy(&stats));
+        for line in [
+            r#"jaco_ingress_held_requests{service="shop/web"} 4"#,
+            r#"jaco_ingress_held_seconds_total{service="shop/web"} 2.5"#,
+            r#"jaco_ingress_held_total{service="shop/web",outcome="released"} 6"#,
+        ] {
+            assert!(text.lines().any(|found| found == line), "{line}\n{text}");
+        }
     }
 
     #[test]

@@ -197,19 +197,38 @@ export function routeCharts(title, usage, isShown, deployment) {
     ],
     [{ title: "Latency", detail: "95 % were faster", unit: LATENCY }, (route) => route.p95_ms],
   ];
+  /** @type {(typeof kinds)[number]} */
+  const held = [{ title: "Held", detail: "during planned stops", unit: RATE }, heldOf];
   /** @param {RouteUsage} route */
   const label = (route) => ({ name: route.domain + route.path, href: to.route(route) });
   return charts(title, usage, "route", { deployment }, (view) => {
     const routes = view.routes.filter(isShown);
     const [first, second] = routes;
     if (first && !second) return { list: routeDetails(first), total: 1 };
+    const shownKinds = routes.some(hasHeld) ? [...kinds, held] : kinds;
     const shown = busiest(
       routes,
-      kinds.map(([, values]) => values),
+      shownKinds.map(([, values]) => values),
     );
-    const list = kinds.map(([kind, values]) => ({ ...kind, lines: linesOf(shown, label, values) }));
+    const list = shownKinds.map(([kind, values]) => ({
+      ...kind,
+      lines: linesOf(shown, label, values),
+    }));
     return { list, total: routes.length };
   });
+}
+
+/**
+ * @param {RouteUsage} route
+ * @returns {Values}
+ */
+function heldOf(route) {
+  return route.held_per_second ?? [];
+}
+
+/** @param {RouteUsage} route */
+function hasHeld(route) {
+  return heldOf(route).some(Boolean);
 }
 
 /**
@@ -219,6 +238,7 @@ export function routeCharts(title, usage, isShown, deployment) {
 function routeDetails(route) {
   const requests = [
     { name: route.domain + route.path, values: route.requests_per_second, colour: 0 },
+    ...(hasHeld(route) ? [{ name: "held", values: heldOf(route), colour: "warn" }] : []),
   ];
   const errors = [
     { name: "status 4xx", values: route.client_errors_per_second, colour: "warn" },

@@ -3,7 +3,8 @@
 //! ```text
 //! block   sequence number (8 bytes), checksum (4), frames
 //! frame   length (4), checksum (4), record
-//! record  end, number of names that stay valid, new names, interval, flags, host, services, routes
+//! record  end, number of names that stay valid, new names, interval, flags, host, services, routes,
+//!         and the held requests of each route if any has some
 //! ```
 //!
 //! Each checksum continues the one before it, and the first begins with the cluster's id. So a
@@ -214,6 +215,12 @@ impl Encoder {
                 out.number(count.into());
             }
         });
+        if record.routes.iter().any(|(_, sample)| sample.held > 0) {
+            for (_, sample) in &record.routes {
+                self.number(sample.held.into());
+                self.number(sample.held_peak.into());
+            }
+        }
     }
 }
 
@@ -298,12 +305,27 @@ impl<'a> Decoder<'a> {
             let key = key(input)?;
             Some((key, ServiceSample { cpu: input.optional()?, memory_kib: input.optional()? }))
         })?;
-        let routes = self.list(|input| {
+        let mut routes = self.list(|input| {
             let key = key(input)?;
             let [client_errors, server_errors] = input.numbers::<2>()?;
             let (durations, peaks) = (input.numbers()?, Some(input.numbers()?));
-            Some((key, RouteSample { client_errors, server_errors, durations, peaks }))
+            Some((
+                key,
+                RouteSample {
+                    client_errors,
+                    server_errors,
+                    durations,
+                    peaks,
+                    held: 0,
+                    held_peak: 0,
+                },
+            ))
         })?;
+        if !self.0.is_empty() {
+            for (_, sample) in &mut routes {
+                [sample.held, sample.held_peak] = self.numbers::<2>()?;
+            }
+        }
         let (lacks_services, lacks_routes) = (flags & 1 != 0, flags & 2 != 0);
         Some(Record { end_ms, interval_ms, host, services, routes, lacks_services, lacks_routes })
     }

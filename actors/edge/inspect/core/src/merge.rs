@@ -71,6 +71,7 @@ struct RouteSum {
     per_second: f64,
     client_errors_per_second: f64,
     server_errors_per_second: f64,
+    held_per_second: f64,
 }
 
 impl RouteSum {
@@ -81,6 +82,7 @@ impl RouteSum {
         self.per_second += requests;
         self.client_errors_per_second += client_errors;
         self.server_errors_per_second += server_errors;
+        self.held_per_second += f64::from(sample.held_peak) / 1e3;
     }
 }
 
@@ -111,6 +113,7 @@ fn route(key: &RouteKey, total: &Requests, points: &[Option<RouteSum>]) -> Route
         requests_per_second: column(points, |sum| Some(rounded(sum.per_second))),
         client_errors_per_second: column(points, |sum| Some(rounded(sum.client_errors_per_second))),
         server_errors_per_second: column(points, |sum| Some(rounded(sum.server_errors_per_second))),
+        held_per_second: column(points, |sum| Some(rounded(sum.held_per_second))),
         p50_ms: column(points, |sum| latency(&sum.requests, 0.5)),
         p95_ms: column(points, |sum| latency(&sum.requests, 0.95)),
         p99_ms: column(points, |sum| latency(&sum.requests, 0.99)),

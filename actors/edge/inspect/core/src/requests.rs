@@ -13,6 +13,8 @@ pub struct Requests {
     pub client_errors: u64,
     /// Responses with a status of 500 or above.
     pub server_errors: u64,
+    /// Requests that have waited for the end of a planned stop.
+    pub held: u64,
     /// All requests, by the buckets of [`LATENCY_BOUNDS_MICROS`].
     pub durations: [u64; BUCKETS],
 }
@@ -32,14 +34,17 @@ impl Requests {
         RouteSample {
             client_errors: growth(self.client_errors, base.client_errors),
             server_errors: growth(self.server_errors, base.server_errors),
+            held: growth(self.held, base.held),
             durations: std::array::from_fn(|at| growth(self.durations[at], base.durations[at])),
             peaks: None,
+            held_peak: 0,
         }
     }
 
     pub(crate) fn add(&mut self, step: &RouteSample) {
         self.client_errors += u64::from(step.client_errors);
         self.server_errors += u64::from(step.server_errors);
+        self.held += u64::from(step.held);
         for (sum, count) in self.durations.iter_mut().zip(step.durations) {
             *sum += u64::from(count);
         }

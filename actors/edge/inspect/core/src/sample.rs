@@ -79,6 +79,15 @@ pub(crate) struct RouteSample {
     /// The highest rates of requests, of client errors and of server errors, in 1,000 seconds.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub(crate) peaks: Option<[u32; 3]>,
+    #[serde(rename = "h", default, skip_serializing_if = "is_zero")]
+    pub(crate) held: u32,
+    /// The highest rate of held requests, in 1,000 seconds.
+    #[serde(rename = "q", default, skip_serializing_if = "is_zero")]
+    pub(crate) held_peak: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 impl RouteSample {
@@ -90,7 +99,10 @@ impl RouteSample {
     pub(crate) fn derive_peaks(&mut self, interval_ms: u32) {
         let counts = [self.count(), self.client_errors.into(), self.server_errors.into()];
         let rate = |count: u64| (count as f64 * 1e6 / f64::from(interval_ms.max(1))).round() as u32;
-        self.peaks.get_or_insert(counts.map(rate));
+        if self.peaks.is_none() {
+            self.peaks = Some(counts.map(rate));
+            self.held_peak = rate(self.held.into());
+        }
     }
 }
 
@@ -98,6 +110,8 @@ impl Sample for RouteSample {
     fn absorb(&mut self, other: RouteSample) {
         self.client_errors.absorb(other.client_errors);
         self.server_errors.absorb(other.server_errors);
+        self.held.absorb(other.held);
+        self.held_peak = self.held_peak.max(other.held_peak);
         for (sum, count) in self.durations.iter_mut().zip(other.durations) {
             sum.absorb(count);
         }

@@ -79,6 +79,14 @@ fn errors_add_up_over_nodes_and_a_single_one_is_not_rounded_away() {
 }
 
 #[test]
+fn held_requests_add_up_over_nodes_and_outlast_a_restart() {
+    let holding = node_with(Requests { held: 15, ..requests(SLOW, 30) });
+    let usage = route(&[&holding, &holding, &node_with(requests(FAST, 15))]);
+    assert_eq!(usage.held_per_second[3], Some(2.0));
+    assert_eq!(route(&[&holding.restarted()]).held_per_second[3], Some(1.0));
+}
+
+#[test]
 fn a_late_reading_is_divided_by_its_own_interval() {
     let mut late = Node::with([Reading::default()]);
     late.read_at(4 * STEP_MS, fast(60));
@@ -112,8 +120,12 @@ fn the_next_owner_of_an_address_gets_only_its_own_requests() {
 fn an_hour_of_the_most_routes_fits_into_a_frame_between_peers() {
     let readings = (0..245).map(|step| {
         let count = step * 9_999;
-        let requests =
-            Requests { client_errors: count, server_errors: count, durations: [count; 13] };
+        let requests = Requests {
+            client_errors: count,
+            server_errors: count,
+            held: 0,
+            durations: [count; 13],
+        };
         let routes = (0..=ROUTES_MAX).map(|number| (key("shop", &format!("/{number}")), requests));
         Reading { routes: routes.collect(), ..Reading::default() }
     });
@@ -127,8 +139,12 @@ fn a_longer_view_of_the_most_routes_fits_too() {
     let mut node = Node::new();
     for minute in 0..=360 {
         let count = minute * 9_999_999;
-        let requests =
-            Requests { client_errors: count, server_errors: count, durations: [count; 13] };
+        let requests = Requests {
+            client_errors: count,
+            server_errors: count,
+            held: 0,
+            durations: [count; 13],
+        };
         let routes = (0..120).map(|number| (key("shop", &format!("/{number}")), requests));
         node.read_at(minute * 60_000, Reading { routes: routes.collect(), ..Reading::default() });
     }
