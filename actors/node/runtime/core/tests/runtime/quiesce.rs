@@ -39,7 +39,9 @@ impl Site {
         for line in &self.script.world.lines {
             let Some((stamp, text)) = line.trim_start().split_once("  ") else { continue };
             if text.starts_with(effect) {
-                times.push(stamp.replace('.', "").parse::<u64>().unwrap() - SETUP_MS);
+                let millis: u64 =
+                    stamp.replace('.', "").parse().expect("a line begins with its time");
+                times.push(millis - SETUP_MS);
             }
         }
         times
