@@ -113,7 +113,10 @@ pub(crate) mod set {
     pub(crate) const DATA_TYPE: u16 = 6;
     pub(crate) const DATA_LEN: u16 = 7;
     pub(crate) const ID: u16 = 10;
+    /// The default of the elements, in milliseconds and with 64 bits.
+    pub(crate) const TIMEOUT: u16 = 11;
     pub(crate) const FLAG_MAP: u32 = 0x08;
+    pub(crate) const FLAG_TIMEOUT: u32 = 0x10;
     pub(crate) const FLAG_CONCAT: u32 = 0x80;
 }
 
@@ -125,6 +128,8 @@ pub(crate) mod element {
 
     pub(crate) const DATA: u16 = 2;
     pub(crate) const VALUE: u16 = 1;
+    pub(crate) const TIMEOUT: u16 = 4;
+    pub(crate) const EXPIRATION: u16 = 5;
     pub(crate) const PADDING: u16 = 8;
 }
 

@@ -6,7 +6,8 @@ use crate::expr;
 use crate::socket::Batch;
 use crate::wire::Body;
 use jaco_firewall_core::{
-    Chain, ChainKind, Delta, Element, Field, Hook, Rule, Ruleset, Set, TABLE, is_map,
+    Chain, ChainKind, Delta, Element, Field, Hook, Rule, Ruleset, Set, TABLE, element_timeout,
+    is_map,
 };
 use std::collections::BTreeSet;
 
@@ -68,6 +69,10 @@ pub(crate) fn elements(delta: &Delta) -> Batch {
     let mut batch = Batch::default();
     // Delete first: a map key whose value changes is in both lists.
     for (set, elements) in &delta.removed {
+        if element_timeout(set).is_some() {
+            // The element may have expired, and deleting a missing one fails.
+            add_elements(&mut batch, operation::NEW_ELEMENT, set, elements);
+        }
         add_elements(&mut batch, operation::DEL_ELEMENT, set, elements);
     }
     for (set, elements) in &delta.added {
@@ -86,6 +91,9 @@ fn add_set(batch: &mut Batch, id: u32, name: &str, set: &Set) {
             body.number(set::DATA_TYPE, type_id::ADDRESS)
                 .number(set::DATA_LEN, len(Field::Address.width()));
         }
+        if let Some(timeout) = element_timeout(name) {
+            body.bytes(set::TIMEOUT, &(timeout.as_millis() as u64).to_be_bytes());
+        }
         body.number(set::KEY_TYPE, key_type).number(set::KEY_LEN, len(set.key_len()));
         body.number(set::ID, id);
     });
@@ -93,7 +101,9 @@ fn add_set(batch: &mut Batch, id: u32, name: &str, set: &Set) {
 
 /// `NFT_SET_CONCAT` is omitted: only ranges need it, and Linux before 5.7 rejects it.
 pub(crate) fn set_flags(name: &str) -> u32 {
-    if is_map(name) { set::FLAG_MAP } else { 0 }
+    let map = if is_map(name) { set::FLAG_MAP } else { 0 };
+    let timeout = if element_timeout(name).is_some() { set::FLAG_TIMEOUT } else { 0 };
+    map | timeout
 }
 
 fn add_elements(batch: &mut Batch, operation: u16, name: &str, elements: &BTreeSet<Element>) {

@@ -14,8 +14,13 @@ use crate::socket::Socket;
 use crate::wire::{attributes, find, number, text};
 use jaco_firewall_core::{
     Chain, ChainKind, Element, Field, Hook, Rule, Ruleset, Set, TABLE, TableSnapshot,
+    element_timeout,
 };
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The kernel stores a timeout in its own ticks, and may return it rounded.
+const TIMEOUT_PRECISION: Duration = Duration::from_millis(100);
 
 /// Reads the whole table. Fails with `Error::Conflict` if the generation changes meanwhile.
 pub(crate) fn read(socket: &mut Socket) -> Result<TableSnapshot, Error> {
@@ -91,8 +96,19 @@ fn read_set(body: &[u8], ruleset: &mut Ruleset) -> Option<String> {
         ruleset.foreign.insert(format!("set {name} of flags {flags:#x}, type {key_type:#x}"));
         return None;
     }
+    if !is_timeout_of(&name, find(body, set::TIMEOUT)) {
+        ruleset.foreign.insert(format!("set {name} with another timeout"));
+        return None;
+    }
     ruleset.sets.insert(name.clone(), set);
     Some(name)
+}
+
+/// Returns true if an attribute, or its absence, is the timeout that this set should have.
+fn is_timeout_of(set: &str, attribute: Option<&[u8]>) -> bool {
+    let millis = attribute.and_then(<[u8]>::first_chunk).copied().map_or(0, u64::from_be_bytes);
+    let expected = element_timeout(set).unwrap_or_default();
+    Duration::from_millis(millis).abs_diff(expected) <= TIMEOUT_PRECISION
 }
 
 /// Splits the type id of a key into its fields.
@@ -119,7 +135,7 @@ fn read_elements(socket: &mut Socket, name: &str, ruleset: &mut Ruleset) -> Resu
     let lists = bodies.iter().filter_map(|body| find(body, element::ELEMENTS));
     let items = lists.flat_map(attributes).filter(|(kind, _)| *kind == LIST_ITEM);
     for (_, item) in items {
-        match plain_element(item) {
+        match plain_element(name, item) {
             Some(key) => {
                 if let Some(set) = ruleset.sets.get_mut(name) {
                     set.elements.insert(key);
@@ -131,14 +147,19 @@ fn read_elements(socket: &mut Socket, name: &str, ruleset: &mut Ruleset) -> Resu
     Ok(())
 }
 
-/// Decodes an element that has only a key and an optional value; `None` for any other.
-fn plain_element(item: &[u8]) -> Option<Element> {
+/// Decodes an element that has only a key, an optional value and the timeout of its set; `None` for
+/// any other.
+fn plain_element(set: &str, item: &[u8]) -> Option<Element> {
     let mut fields = AttributeReader::new(item);
     let mut key = find(fields.bytes(element::KEY)?, element::VALUE)?.to_vec();
     if let Some(data) = fields.bytes(element::DATA) {
         key.extend(find(data, element::VALUE)?);
     }
-    fields.skip(&[element::PADDING]);
+    // Some kernels repeat the set's timeout for each element.
+    if fields.bytes(element::TIMEOUT).is_some_and(|own| !is_timeout_of(set, Some(own))) {
+        return None;
+    }
+    fields.skip(&[element::EXPIRATION, element::PADDING]);
     fields.end()?;
     Some(key)
 }

@@ -23,6 +23,7 @@ use crate::input::{FirewallError, FirewallErrorKind, Input, TableSnapshot, Writt
 use crate::isolation::{Isolation, Reason};
 use crate::policy::Policy;
 use crate::policy_source::{Latest, PolicySource};
+use crate::sets::forget_expired;
 use crate::settings::{Options, Settings};
 use crate::types::Ruleset;
 use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds, Restart};
@@ -238,6 +239,11 @@ impl FirewallCore {
         self.read_due = Some(now.plus(self.settings.read_every));
         if found.ruleset.is_none() {
             self.absent_since.get_or_insert(now);
+        }
+        if let (Some(installed), Some(found)) = (&mut self.installed, &found.ruleset)
+            && **installed != *found
+        {
+            forget_expired(Arc::make_mut(installed), found);
         }
         let is_same = found.ruleset.as_ref() == self.installed.as_deref();
         let before = self.installed.clone();

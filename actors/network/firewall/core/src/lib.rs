@@ -43,6 +43,6 @@ pub use isolation::{Isolation, Reason};
 pub use policy::{Bridge, Policy, ScopeBlocks};
 pub use prefix::Prefix;
 pub use resets::{Packet, Resets, TcpConnection};
-pub use sets::{PUBLISHED_TCP, PUBLISHED_UDP, is_map};
+pub use sets::{PUBLISHED_TCP, PUBLISHED_UDP, element_timeout, is_map};
 pub use settings::{Options, Settings};
 pub use types::{Chain, ChainKind, Element, Field, Hook, Rule, Ruleset, Set, TABLE, interface_key};

@@ -1,8 +1,10 @@
 //! The nftables sets and maps, which hold all parts of a policy that change at run time.
 
 use crate::policy::{Policy, ScopeBlocks};
-use crate::types::{Element, Field, Set, at_interface, pair};
+use crate::types::{Element, Field, Ruleset, Set, at_interface, pair};
+use jaco_model::request_hold::MAX_HOLD;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 pub(crate) const CROSS_BRIDGE: &str = "strays";
 pub(crate) const EGRESS_EXCEPTIONS: &str = "open";
@@ -23,6 +25,22 @@ pub(crate) const SLOT_SOURCES: &str = "slot_sources";
 /// Returns true if `set` is a map, whose elements are a key followed by an IPv4 address.
 pub fn is_map(set: &str) -> bool {
     [SLOT_TARGETS, SLOT_SOURCES].contains(&set)
+}
+
+/// Returns the time after which the kernel removes an element of `set`, also without a daemon.
+pub fn element_timeout(set: &str) -> Option<Duration> {
+    (set == DELAYED_SLOTS).then_some(MAX_HOLD)
+}
+
+/// Removes the elements with a timeout that `found` lacks. Their absence is no drift.
+pub(crate) fn forget_expired(installed: &mut Ruleset, found: &Ruleset) {
+    for (name, set) in &mut installed.sets {
+        if element_timeout(name).is_some()
+            && let Some(left) = found.sets.get(name)
+        {
+            set.elements.retain(|element| left.elements.contains(element));
+        }
+    }
 }
 
 /// Returns the name of the set of allowed (source block, destination block) pairs.

@@ -5,7 +5,8 @@ use crate::namespace::{Namespace, TIMEOUT};
 use crate::shell::TestShell;
 use crate::sync_driver::SyncDriver;
 use crate::topology::{ECHO, Topology, echo};
-use jaco_firewall_core::{FlowFilter, Policy, ruleset};
+use jaco_firewall_core::{Change, FlowFilter, Policy, Report, diff, ruleset};
+use jaco_model::request_hold::MAX_HOLD;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
@@ -169,4 +170,40 @@ fn a_delayed_slot_answers_no_new_connection_and_keeps_the_open_ones() {
 
     firewall.enforce(&with_slots());
     connect(TIMEOUT).unwrap();
+}
+
+#[test]
+fn the_kernel_ends_a_delay_without_the_daemon_which_then_finds_no_drift() {
+    let topology = Topology::new();
+    let neighbour = neighbour(&topology);
+    let mut policy = with_slots();
+    policy.delayed_slots.insert(ip(NEIGHBOUR.1));
+    let mut firewall = topology.host.run(move || TestShell::start(&policy));
+    let _listener = neighbour.run(|| TcpListener::bind((NEIGHBOUR.0, ECHO)).unwrap());
+    let connect = |limit: Duration| {
+        let to = (ip(NEIGHBOUR.1), ECHO).into();
+        topology.a.run(move || TcpStream::connect_timeout(&to, limit))
+    };
+
+    // The core gets no turn meanwhile, as in a daemon that is frozen or dead.
+    let second = Duration::from_secs(1);
+    assert_eq!(connect(MAX_HOLD - 10 * second).unwrap_err().kind(), ErrorKind::TimedOut);
+    assert!((0..12).any(|_| connect(second).is_ok()), "the delay has outlived its limit");
+
+    firewall.enforce(&with_slots());
+    assert_eq!(firewall.writes.0, 1, "{:?}", firewall.reports);
+    assert!(!firewall.reports.iter().any(|report| matches!(report, Report::Reconciled { .. })));
+}
+
+#[test]
+fn a_delay_that_the_kernel_has_ended_can_still_be_deleted() {
+    let topology = Topology::new();
+    let mut policy = with_slots();
+    let without = ruleset(&policy);
+    policy.delayed_slots.insert(ip(NEIGHBOUR.1));
+    let Change::Elements(delta) = diff(&ruleset(&policy), &without) else { panic!("no delta") };
+    let driver = topology.host.run(SyncDriver::new);
+    let written = driver.write(&without).unwrap();
+    driver.write_elements(delta, written.generation).unwrap();
+    assert_eq!(driver.read().ruleset, Some(without));
 }

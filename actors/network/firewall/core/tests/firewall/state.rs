@@ -342,6 +342,20 @@ fn new_connections_to_a_database_wait_until_it_is_ready_and_open_ones_stay() {
 }
 
 #[test]
+fn a_delay_that_has_expired_in_the_kernel_is_no_drift() {
+    let mut database = ReportedDatabase::running();
+    database.report(InstanceState::Pending, None);
+    let n_reports = database.world.reports.len();
+    database.world.run(29_900);
+    database.world.tamper(true, |table| {
+        table.as_mut().unwrap().sets.get_mut("delayed_slots").unwrap().elements.clear();
+    });
+    database.world.run(60_000);
+    assert!(!database.is_delayed());
+    assert_eq!(database.world.reports.len(), n_reports, "{:?}", database.world.reports);
+}
+
+#[test]
 fn a_delay_ends_after_thirty_seconds_without_a_new_state() {
     let mut database = ReportedDatabase::running();
     database.report(InstanceState::Pending, None);
