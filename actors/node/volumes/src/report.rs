@@ -160,6 +160,9 @@ fn is_step_shown(state: &State, id: u64, step: &StandbyReport) -> bool {
         StandbyReport::FreshFiles { .. } => {
             standby.sync.held().is_none_or(|record| record.has_fresh_files)
         }
+        StandbyReport::OldFiles { .. } => {
+            standby.sync.held().is_none_or(|record| record.has_old_files)
+        }
         StandbyReport::Cloned { .. } | StandbyReport::NotCloned { .. } => !place.awaits_clones(),
         // Each of them ends the place.
         StandbyReport::Diverged { .. } | StandbyReport::Gone | StandbyReport::Unfit => false,

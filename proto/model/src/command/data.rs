@@ -312,6 +312,9 @@ impl DataReport {
                 step: StandbyReport::Cloned { .. } | StandbyReport::NotCloned { .. },
                 ..
             } => Some(Feature { level: level::UNCLEAN_BOOTS, name: "the clone of a standby" }),
+            DataReport::Standby { step: StandbyReport::OldFiles { .. }, .. } => {
+                Some(Feature { level: level::QUIESCED_STOPS, name: "the report of old files" })
+            }
             DataReport::LocalRepository(_)
             | DataReport::LocalRepositoryGone { .. }
             | DataReport::DeployBackup { .. } => Some(LOCAL_BACKUP),

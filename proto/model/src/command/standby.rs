@@ -58,6 +58,8 @@ pub enum StandbyReport {
     WalDamaged,
     /// Its files were fresh at this loss. See [`crate::entity::SyncRecord::has_fresh_files`].
     FreshFiles { lost_since: WallMs },
+    /// They were not, so no takeover is imminent.
+    OldFiles { lost_since: WallMs },
     /// The clones of a [`crate::entity::UncleanBoot`] are whole and synced.
     Cloned { data_as_of: WallMs },
     /// They cannot be made, and the group has been ready for long enough to go on without them.

@@ -58,6 +58,16 @@ pub struct SyncRecord {
     pub has_last_point: bool,
     /// At the present loss, the standby's files were no older than [`StandbySync::MAX_FILES_AGE`].
     pub has_fresh_files: bool,
+    /// They were older. Without either flag, the standby's node has not reported on them yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_old_files: bool,
+}
+
+impl SyncRecord {
+    /// Returns true if the standby's node has reported the age of its files at the present loss.
+    pub fn has_report_on_files(&self) -> bool {
+        self.has_fresh_files || self.has_old_files
+    }
 }
 
 /// The reason why a group with `sync` has left sync, or does not enter it.

@@ -7,6 +7,7 @@
 //! | a refresh, while the state has a boot | `Resumed` |
 //! | an age that `auto` does not allow, also before a loss; or the end of that | `Judged` |
 //! | files that were fresh at the loss of a group in sync | `FreshFiles` |
+//! | files that were not | `OldFiles` |
 //!
 //! Tested by `tests/volumes/age_record.rs`.
 
@@ -14,9 +15,9 @@ use crate::freshness::{AgeNote, Freshness};
 use crate::standby::primary_lost_since;
 use crate::tracker::Tracker;
 use jaco_kit_core::Mono;
-use jaco_model::WallMs;
 use jaco_model::command::StandbyReport;
 use jaco_model::entity::{Lineage, Standby, StandbySync};
+use jaco_model::{WallMs, level};
 use jaco_state::State;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -49,6 +50,7 @@ pub struct AgeDuties<'a> {
     /// The `max_age` of a standby with `auto` or `sync`.
     pub auto_max_age: Option<Duration>,
     pub lineage: Lineage,
+    pub feature_level: u32,
     /// The index of the state, if the primary holds its lease.
     pub leased_at_index: Option<u64>,
     pub boot_id: &'a str,
@@ -69,6 +71,7 @@ impl<'a> AgeDuties<'a> {
             lost_since: primary_lost_since(state, standby),
             auto_max_age,
             lineage: state.lineage(),
+            feature_level: state.feature_level(),
             leased_at_index: if is_leased { Some(index) } else { None },
             boot_id,
             now,
@@ -153,17 +156,22 @@ impl<'a> AgeDuties<'a> {
             .auto_max_age
             .and_then(|max_age| freshness.check_age_at_loss(max_age, self.now).err());
         if age_fault == self.standby.age_fault {
-            return self.report_of_fresh_files(freshness);
+            return self.report_on_files(freshness);
         }
         Some(StandbyReport::Judged { age_fault })
     }
 
-    fn report_of_fresh_files(&self, freshness: &Freshness) -> Option<StandbyReport> {
+    fn report_on_files(&self, freshness: &Freshness) -> Option<StandbyReport> {
         let lost_since = self.lost_since?;
-        if self.standby.sync.held()?.has_fresh_files {
+        let record = self.standby.sync.held()?;
+        if record.has_fresh_files {
             return None;
         }
         let is_old = freshness.is_stale(StandbySync::MAX_FILES_AGE.std() + DETECTION, self.now)?;
-        if is_old { None } else { Some(StandbyReport::FreshFiles { lost_since }) }
+        if !is_old {
+            return Some(StandbyReport::FreshFiles { lost_since });
+        }
+        let is_due = !record.has_old_files && self.feature_level >= level::QUIESCED_STOPS;
+        is_due.then_some(StandbyReport::OldFiles { lost_since })
     }
 }

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | has never been ready, or its process has completed | no |
 //! | is locked for a switch of its data | while that makes progress |
-//! | was lost with a node whose standby takes over at once | yes |
+//! | was lost with a node whose standby takes over at once | unless that reports old files of other writers |
 //! | is empty | if it was stopped in order, and waits for no node |
 //! | has a new instance without an error | yes |
 //! | has a new instance with an error | if it was stopped in order, and a rollout may still go back |
@@ -242,7 +242,7 @@ fn awaits_takeover(state: &State, instance: &Instance) -> bool {
         let Some(lost) = state.lost_primary(group) else { return false };
         let end_of_hold = lost.since.after(MAX_HOLD.into());
         state.auto_obstacle(group).is_none()
-            && state.auto_promotion_at(group).is_some_and(|at| at < end_of_hold)
+            && state.earliest_auto_promotion_at(group).is_some_and(|at| at < end_of_hold)
     };
     let standbys = state.standbys_of(&instance.deployment);
     let mut groups = standbys.filter_map(|standby| state.group(&standby.group));

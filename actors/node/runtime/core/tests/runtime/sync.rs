@@ -30,6 +30,7 @@ fn new_record() -> SyncRecord {
         is_held: false,
         has_last_point: false,
         has_fresh_files: false,
+        has_old_files: false,
     }
 }
 

@@ -58,6 +58,7 @@ impl Host {
                 lost_since: self.lost_since,
                 auto_max_age: Some(MAX_AGE),
                 lineage: self.lineage,
+                feature_level: jaco_model::level::QUIESCED_STOPS,
                 leased_at_index: self.leased_at_index,
                 boot_id: &boot_id,
                 now: self.now,
@@ -77,6 +78,11 @@ impl Host {
                 Some(StandbyReport::FreshFiles { .. }) => {
                     let record = self.standby.sync.record.as_mut().expect("the group is in sync");
                     record.has_fresh_files = true;
+                }
+                Some(StandbyReport::OldFiles { .. }) => {
+                    let record = self.standby.sync.record.as_mut().expect("the group is in sync");
+                    assert!(!record.has_old_files, "the report is repeated");
+                    record.has_old_files = true;
                 }
                 other => assert_eq!(other, None),
             }
@@ -214,10 +220,13 @@ fn files_are_reported_as_fresh_only_after_a_loss_at_which_they_were() {
             is_held: true,
             has_last_point: false,
             has_fresh_files: false,
+            has_old_files: false,
         });
         host.run(age_s);
         host.lost_since = is_lost.then_some(WallMs(1_000));
         host.run(3);
-        assert_eq!(host.standby.sync.record.unwrap().has_fresh_files, expected, "{age_s}");
+        let record = host.standby.sync.record.unwrap();
+        assert_eq!(record.has_fresh_files, expected, "{age_s}");
+        assert_eq!(record.has_old_files, is_lost && !expected, "{age_s}");
     }
 }

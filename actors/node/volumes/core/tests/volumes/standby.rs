@@ -368,6 +368,7 @@ fn is_stale_after_base_backup(server: Option<&str>, fault: Option<Fault>, wal_un
         is_held: true,
         has_last_point: false,
         has_fresh_files: false,
+        has_old_files: false,
     });
     let mut tracker = Tracker::new(ID, Mono(0));
     refresh(&mut tracker, 0);

@@ -207,6 +207,7 @@ impl Script {
                     is_held: false,
                     has_last_point: false,
                     has_fresh_files: false,
+                    has_old_files: false,
                 });
             }
             SyncReport::Held { .. } => self.terms.record.as_mut().expect("a record").is_held = true,

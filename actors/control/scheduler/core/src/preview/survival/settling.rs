@@ -91,6 +91,7 @@ fn next_record(
         is_held: true,
         has_last_point: false,
         has_fresh_files: false,
+        has_old_files: false,
     })
 }
 

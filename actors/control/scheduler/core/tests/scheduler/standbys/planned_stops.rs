@@ -193,17 +193,33 @@ fn a_takeover_in_sync_is_awaited_from_the_loss() {
 }
 
 #[test]
-fn a_takeover_with_other_writers_is_awaited_from_the_report_of_fresh_files() {
+fn a_takeover_with_other_writers_is_awaited_from_the_loss() {
     let mut cluster = Cluster::in_sync("db volume=data standby=sync; web volume=data");
-    declare(&mut cluster, 0, false);
     cluster.world.record_states();
+    declare(&mut cluster, 0, false);
     let lost_since = cluster.world.state.lost_primary(&database(&cluster)).unwrap().since;
     report(&mut cluster, StandbyReport::FreshFiles { lost_since });
     cluster.wait(3);
     cluster.wait(30);
     for service in ["db", "web"] {
-        assert_eq!(cluster.world.availability(service), "down away serves", "{service}");
+        assert_eq!(cluster.world.availability(service), HELD_THROUGHOUT, "{service}");
     }
+}
+
+#[test]
+fn a_report_of_old_files_ends_that_wait_but_only_for_its_own_loss() {
+    let mut cluster = Cluster::in_sync("db volume=data standby=sync; web volume=data");
+    cluster.world.record_states();
+    declare(&mut cluster, 0, false);
+    let lost_since = cluster.world.state.lost_primary(&database(&cluster)).unwrap().since;
+    report(&mut cluster, StandbyReport::OldFiles { lost_since });
+    assert_eq!(cluster.world.availability("db"), "serves away down");
+
+    declare(&mut cluster, 1, true);
+    declare(&mut cluster, 600, false);
+    cluster.world.record_states();
+    report(&mut cluster, StandbyReport::OldFiles { lost_since });
+    assert_eq!(cluster.world.availability("db"), "away");
 }
 
 #[test]

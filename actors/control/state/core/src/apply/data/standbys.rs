@@ -171,6 +171,9 @@ pub(super) fn on_report(
         (StandbyReport::FreshFiles { lost_since }, _) => {
             sync::on_fresh_files(tx, &standby.group, *lost_since)
         }
+        (StandbyReport::OldFiles { lost_since }, _) => {
+            sync::on_old_files(tx, &standby.group, *lost_since)
+        }
         _ => {}
     }
     Ok(())

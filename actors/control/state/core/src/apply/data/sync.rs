@@ -65,6 +65,7 @@ fn make_record(tx: &mut Tx<'_>, group: &DataGroup, standby: u64, server: &Instan
         is_held: false,
         has_last_point: false,
         has_fresh_files: false,
+        has_old_files: false,
     };
     if is_own && why_void(tx, group, &record).is_none() {
         change(tx, &group.key, |sync| sync.record = Some(record));
@@ -101,11 +102,22 @@ pub(super) fn leave(tx: &mut Tx<'_>, key: &GroupKey, reason: OutOfSync) {
 
 /// Records that the standby's files were fresh, unless the report is about an earlier loss.
 pub(super) fn on_fresh_files(tx: &mut Tx<'_>, key: &GroupKey, lost_since: WallMs) {
-    let Some(standby) = tx.state.standbys.get(key) else { return };
-    let source = standby.whole().and_then(|place| tx.state.nodes.get(&place.source));
-    if source.and_then(|source| source.down_since()).or(standby.halted_since) == Some(lost_since) {
+    if is_present_loss(tx, key, lost_since) {
         change_record(tx, key, |record| record.has_fresh_files = true);
     }
+}
+
+/// Records that they were not, on the same condition.
+pub(super) fn on_old_files(tx: &mut Tx<'_>, key: &GroupKey, lost_since: WallMs) {
+    if is_present_loss(tx, key, lost_since) {
+        change_record(tx, key, |record| record.has_old_files = true);
+    }
+}
+
+fn is_present_loss(tx: &Tx<'_>, key: &GroupKey, lost_since: WallMs) -> bool {
+    let Some(standby) = tx.state.standbys.get(key) else { return false };
+    let source = standby.whole().and_then(|place| tx.state.nodes.get(&place.source));
+    source.and_then(|source| source.down_since()).or(standby.halted_since) == Some(lost_since)
 }
 
 /// Forgets the last recovery point of a node that is up again, because its services may write anew.
@@ -136,8 +148,11 @@ pub(super) fn reconcile(tx: &mut Tx<'_>, group: &DataGroup) {
     if let Some(record) = tx.state.sync_record(key) {
         if let Some(reason) = why_void(tx, group, record) {
             leave(tx, key, reason);
-        } else if record.has_fresh_files && tx.state.lost_primary(group).is_none() {
-            change_record(tx, key, |record| record.has_fresh_files = false);
+        } else if record.has_report_on_files() && tx.state.lost_primary(group).is_none() {
+            change_record(tx, key, |record| {
+                record.has_fresh_files = false;
+                record.has_old_files = false;
+            });
         }
     }
     let now = tx.now;

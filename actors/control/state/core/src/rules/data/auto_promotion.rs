@@ -18,9 +18,9 @@ use super::data_group::DataGroup;
 use super::data_lease::NoLease;
 use crate::State;
 use crate::apply::replay;
-use jaco_model::entity::{DataPhase, FlapDamping, LostPrimary, NodeStatus, Standby};
+use jaco_model::entity::{DataPhase, FlapDamping, LostPrimary, NodeStatus, Standby, SyncRecord};
 use jaco_model::spec::{Failover, StandbySpec};
-use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
 use std::fmt;
 
 /// The time after a promotion in which `sync` waits for at least [`StandbySpec::MIN_AFTER`], so that
@@ -178,12 +178,33 @@ impl State {
     /// Returns the time from which `auto` promotes a group's standby, if its primary is lost and there
     /// is no lasting obstacle.
     pub fn auto_promotion_at(&self, group: &DataGroup) -> Option<WallMs> {
+        self.promotion_at(group, self.effective_after(group)?)
+    }
+
+    /// Returns the same time, but takes the standby's files for fresh until its node has reported on
+    /// them. At an earlier level, it would never report old ones.
+    pub fn earliest_auto_promotion_at(&self, group: &DataGroup) -> Option<WallMs> {
+        let spec = group.standby.as_ref()?;
+        let standby = self.standbys.get(&group.key)?;
+        match standby.sync.held() {
+            Some(record)
+                if spec.is_sync()
+                    && !record.has_report_on_files()
+                    && self.feature_level() >= level::QUIESCED_STOPS =>
+            {
+                let least = self.least_after_with_files(group, standby, record);
+                self.promotion_at(group, spec.after.max(least))
+            }
+            Some(_) | None => self.auto_promotion_at(group),
+        }
+    }
+
+    fn promotion_at(&self, group: &DataGroup, after: Millis) -> Option<WallMs> {
         let lost = self.lost_primary(group)?;
         if !matches!(self.auto_obstacle(group), None | Some(AutoObstacle::Withheld(_))) {
             return None;
         }
         let standby = self.standbys.get(&group.key)?;
-        let after = self.effective_after(group)?;
         let Some(down_since) = self.nodes.get(&lost.node)?.down_since() else {
             return Some(standby.halted_since?.after(after));
         };
@@ -212,11 +233,20 @@ impl State {
             // The host may only be rebooting, which loses no file.
             return StandbySpec::AFTER;
         }
+        self.least_after_with_files(group, standby, record)
+    }
+
+    fn least_after_with_files(
+        &self,
+        group: &DataGroup,
+        standby: &Standby,
+        record: &SyncRecord,
+    ) -> Millis {
         // No load has stalled a host that was shut down in order.
         if record.has_last_point && !self.predates(replay::QUIET_SYNC) {
             return Millis(0);
         }
-        let lost_at = lost.map_or(self.cluster_time(), |lost| lost.since);
+        let lost_at = self.lost_primary(group).map_or(self.cluster_time(), |lost| lost.since);
         if standby.sync.promoted_at.is_some_and(|last| lost_at < last.after(CAUTIOUS_FOR)) {
             return StandbySpec::MIN_AFTER;
         }
