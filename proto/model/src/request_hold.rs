@@ -50,3 +50,14 @@ impl std::ops::Add for RunningRequests {
         }
     }
 }
+
+/// The use of the entry's address at a proxy that is asked to quiesce it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AddressUse {
+    /// Requests are held, so the proxy goes on serving at the address.
+    Holding,
+    /// New connections wait, and open ones are being closed.
+    Closing,
+    /// New connections wait, and none is open.
+    Idle,
+}

@@ -3,8 +3,11 @@
 
 use super::{Hub, Inner};
 use jaco_entry_core::{Effect, Input, Settings, has_handed_over};
-use jaco_kit::error_chain;
+use jaco_kit::{error_chain, task};
+use jaco_kit_core::OpId;
 use jaco_model::entity::EntryHost;
+use jaco_model::request_hold::AddressUse;
+use jaco_model::spec::EntryAddress;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_peers::rpc::{Call, Method};
 use serde::{Deserialize, Serialize};
@@ -16,12 +19,27 @@ const HAND_OVER_WITHIN: Duration = Duration::from_secs(2);
 
 impl Inner {
     pub(super) fn entry(&self, effect: Effect) {
-        if let Effect::Ping { op, targets } = effect {
-            return self.ping_uplink(op, targets);
+        match effect {
+            Effect::Ping { op, targets } => self.ping_uplink(op, targets),
+            Effect::Quiesce { op, address } => self.quiesce_entry(op, address),
+            other => {
+                if let Some(driver) = &self.drivers.entry {
+                    driver.run(other);
+                }
+            }
         }
-        if let Some(driver) = &self.drivers.entry {
-            driver.run(effect);
-        }
+    }
+
+    fn quiesce_entry(&self, op: OpId, address: EntryAddress) {
+        let core = self.shells.entry.clone();
+        let proxy = self.channels.proxy.borrow().clone();
+        task::spawn_local(task::operation(async move {
+            let usage = match proxy {
+                Some(proxy) => proxy.quiesce_entry(address).await,
+                None => AddressUse::Idle,
+            };
+            core.send(Input::Quiesced { op, usage });
+        }));
     }
 }
 

@@ -124,8 +124,10 @@ impl Worker {
 
     async fn perform(&mut self, effect: Effect) {
         match effect {
-            // The wiring routes the first two, and the daemon sends pings.
-            Effect::Propose { .. } | Effect::ConfirmState { .. } | Effect::Ping { .. } => {}
+            // The wiring routes these.
+            Effect::Propose { .. } | Effect::ConfirmState { .. } => {}
+            // The daemon performs these.
+            Effect::Ping { .. } | Effect::Quiesce { .. } => {}
             Effect::Listen(bindings) => {
                 self.sockets.retain(|binding, _| bindings.contains(binding));
                 for binding in bindings {

@@ -4,6 +4,7 @@ use jaco_dns_core::ZoneInput;
 use jaco_ingress::{PortCounts, StatsSnapshot};
 use jaco_ingress_core::{ListenKey, TableDelta};
 use jaco_model::request_hold::Quiesce;
+use jaco_model::spec::EntryAddress;
 use jaco_proxy_core::FlowRecord;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -36,6 +37,8 @@ pub(crate) enum OwnRequest {
     FailingRoutes,
     /// The reply has the running requests.
     Quiesce(Quiesce),
+    /// The reply has the use of the address.
+    QuiesceEntry(EntryAddress),
 }
 
 /// The facts that a proxy needs while its daemon is dead or frozen.

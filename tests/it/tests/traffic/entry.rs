@@ -1,12 +1,12 @@
 //! The entry address follows a healthy node, as a client on the same link sees it. `hard_entry` has
 //! two nodes, `entry.command`, `entry.names` and the upgrade.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::traffic::entry::{self, TIMEOUT};
-use jaco_it::{ALL, Cluster, now, with_cluster};
+use jaco_it::{ALL, Cluster, Load, Requests, now, with_cluster};
 use jaco_lab::{Host, Visitor, ipv6_of, until, until_true};
 
 /// The kernel removes the address after this time without a renewal.
@@ -35,7 +35,7 @@ fn the_address_follows_a_healthy_node() -> Result<()> {
         a_taken_address_replaces_nothing(c, &client, &entry).context("the taken address")?;
         a_removed_address_returns(c, &entry).context("the removed address")?;
         restarts_move_nothing(c, &entry).context("the restarts")?;
-        a_drain_hands_over(c, &entry).context("the drain")?;
+        a_drain_hands_over(c, &client, &entry).context("the drain")?;
         a_stop_hands_over(c, &entry).context("the stop")?;
         it_leaves_a_lost_host_for_good(c, &entry).context("the loss")?;
         it_stays_without_a_majority(c, &entry).context("the lost majority")
@@ -91,12 +91,15 @@ fn restarts_move_nothing(c: &mut Cluster, entry: &Entry) -> Result<()> {
     entry.has_stayed(c, holder, began)
 }
 
-fn a_drain_hands_over(c: &Cluster, entry: &Entry) -> Result<()> {
+/// The visitors of `entry` give up before a SYN is sent again, so loads count the failed requests.
+fn a_drain_hands_over(c: &Cluster, client: &Host, entry: &Entry) -> Result<()> {
+    let loads = entry.start_slow_requests(client)?;
     let old = entry.await_holder(c, |_| true)?;
     let node = c.node(old);
     node.ok(&["node", "drain", node.name()])?;
     entry.has_left(node.host())?;
     let new = entry.await_holder(c, |found| found != old)?;
+    loads.into_iter().try_for_each(Load::finish)?;
     let began = now();
     node.ok(&["node", "uncordon", node.name()])?;
     c.healthy(&ALL)?;
@@ -147,6 +150,26 @@ fn it_stays_without_a_majority(c: &mut Cluster, entry: &Entry) -> Result<()> {
 }
 
 impl Entry {
+    /// Keeps requests in flight at each address: writes on open connections, and reads on new ones.
+    fn start_slow_requests(&self, client: &Host) -> Result<Vec<Load>> {
+        let mut loads = Vec::new();
+        for address in self.addresses {
+            let server = SocketAddr::new(address, 80).to_string();
+            for method in ["post", "fresh"] {
+                let requests = Requests {
+                    method,
+                    server: &server,
+                    path: "/delay?ms=400",
+                    connections: 5,
+                    per_second: 10,
+                    ..Requests::STEADY
+                };
+                loads.push(requests.start_on(client)?);
+            }
+        }
+        Ok(loads)
+    }
+
     /// Waits until one wanted node has both addresses, both answer, and its status says so.
     fn await_holder(&self, c: &Cluster, is_wanted: impl Fn(usize) -> bool) -> Result<usize> {
         let [ipv4, ipv6] = self.addresses;

@@ -28,6 +28,7 @@ use crate::world::{FOREVER, World};
 use disturbances::Disturber;
 use jaco_entry_core::{Effect, Input, Leader, Settings};
 use jaco_model::command::Command;
+use jaco_model::request_hold::AddressUse;
 use jaco_model::spec::EntrySettings;
 use jaco_wiring::Delivery;
 use promises::Calm;
@@ -186,6 +187,10 @@ pub(crate) fn entry_effect(world: &mut World, incarnation: Incarnation, effect: 
         }
         Effect::Unassign(binding) => {
             link::remove_addresses(world, host, |address| address == binding.address);
+        }
+        Effect::Quiesce { op, .. } => {
+            // A visitor's request takes no time, so the address has no open connection.
+            tell_entry(world, host, Input::Quiesced { op, usage: AddressUse::Idle });
         }
         Effect::Ping { op, .. } => link::ping_uplink(world, host, op),
         Effect::RunCommand { op, command } => {

@@ -109,6 +109,10 @@ impl Address {
         self.claims.values_mut().for_each(|claim| claim.finished(now, op, result));
     }
 
+    pub(crate) fn forget_conflicts(&mut self) {
+        self.claims.values_mut().for_each(Claim::forget_conflict);
+    }
+
     /// Returns the addresses that are on an interface with carrier, or about to be.
     pub(crate) fn held(&self, host: &HostNetwork) -> Vec<Binding> {
         let has_carrier = |binding: &Binding| {

@@ -157,6 +157,11 @@ impl Claim {
         self.due = self.due.max(now.plus(pause));
     }
 
+    /// Takes the answers so far for expected ones.
+    pub(crate) fn forget_conflict(&mut self) {
+        self.obstacle.take_if(|(obstacle, _)| matches!(obstacle, AddressStatus::Conflict { .. }));
+    }
+
     /// Brings the next announcement forward, so that clients return from another host.
     pub(crate) fn defend(&mut self) {
         if let Phase::Holding { renewed_at, .. } = self.phase {

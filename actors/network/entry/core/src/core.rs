@@ -2,6 +2,7 @@
 
 use crate::address::Address;
 use crate::command::Assignment;
+use crate::handover::{Handover, awaits_previous_holder, is_awaited};
 use crate::holder::propose_change;
 use crate::names::Names;
 use crate::report::Report;
@@ -33,6 +34,7 @@ struct Parts {
     state: Option<Arc<State>>,
     host: Option<HostNetwork>,
     address: Address,
+    handover: Option<Handover>,
     assignment: Option<Assignment>,
     report: Report,
     holder: Proposer,
@@ -46,6 +48,7 @@ impl EntryCore {
             settings,
             state: None,
             host: None,
+            handover: None,
             assignment: None,
             report: Report::default(),
             holder: Proposer::default(),
@@ -118,6 +121,11 @@ impl Parts {
                 }
             }
             Input::ProviderAnswered { op, result } => self.names.answered(op, result),
+            Input::Quiesced { op, usage } => {
+                if let Some(handover) = &mut self.handover {
+                    handover.quiesced(now, op, usage);
+                }
+            }
             Input::Finished { op, result } => {
                 self.address.finished(now, op, &result);
                 self.report.uplink.finished(op, result.is_ok());
@@ -150,12 +158,16 @@ impl Parts {
         let is_routed = self.settings.has_command();
         let own = own_address(state, turn.me);
         let place = own.and_then(|own| Some((own, host.interface_for(own.ipv4, is_routed)?)));
+        let kept = self.advance_handover(turn, state, host);
         let wanted = match place {
             Some((address, interface)) => self.bindings(host, address, interface),
             // The provider sends the packets here until a successor's command has succeeded.
             None if is_routed && awaits_command(state) => self.address.held(host),
-            None => Vec::new(),
+            None => kept,
         };
+        if awaits_previous_holder(turn, state) {
+            self.address.forget_conflicts();
+        }
         self.address.advance(turn, host, &wanted);
         self.apply_assignment(turn, state, place.map(|(address, _)| address));
         let is_connected = host.interfaces.iter().any(|interface| interface.has_carrier);
@@ -165,10 +177,36 @@ impl Parts {
                 let status = self.status(turn, interface).or_else(|| stored.cloned());
                 status.map(|status| AddressReport { address, status })
             }
+            None if self.handover.is_some() => {
+                state.entry_report(turn.me).and_then(|stored| stored.address.clone())
+            }
             None if is_routed && is_connected => own.map(missing_route),
             None => None,
         };
         self.report.advance(turn, state, (&self.settings, host), report);
+    }
+
+    /// Returns the addresses that this node keeps for its last requests as the old holder.
+    fn advance_handover(
+        &mut self,
+        turn: &mut Turn<'_>,
+        state: &State,
+        host: &HostNetwork,
+    ) -> Vec<Binding> {
+        let earlier = self.handover.take();
+        let Some(address) = entry_address(state) else { return Vec::new() };
+        // A provider moves the packets at a time of its own, for which connections cannot wait.
+        if self.settings.has_command() || !is_awaited(state, turn.me) {
+            return Vec::new();
+        }
+        let mut kept = self.address.held(host);
+        kept.retain(|binding| address.contains(binding.address));
+        let mut handover = earlier.unwrap_or_else(|| Handover::new(turn.now.mono));
+        if kept.is_empty() || !handover.advance(turn, address, self.report.is_stopping) {
+            return Vec::new();
+        }
+        self.handover = Some(handover);
+        kept
     }
 
     fn bindings(&self, host: &HostNetwork, address: EntryAddress, at: &Interface) -> Vec<Binding> {

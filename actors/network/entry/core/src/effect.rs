@@ -3,6 +3,7 @@
 use crate::Binding;
 use jaco_kit_core::OpId;
 use jaco_model::command::Command;
+use jaco_model::spec::EntryAddress;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -36,6 +37,9 @@ pub enum Effect {
     },
     /// Remove the address. After a failure, its lifetime ends it.
     Unassign(Binding),
+    /// Have the proxy close its connections to the address, and let new ones wait. Then reply with
+    /// [`crate::Input::Quiesced`]. The proxy serves again unless this is repeated.
+    Quiesce { op: OpId, address: EntryAddress },
     /// Ping these addresses. Fails unless one of them answers within a second.
     Ping { op: OpId, targets: Vec<Ipv4Addr> },
     /// Run this program with its arguments, for up to [`crate::COMMAND_TIMEOUT`].

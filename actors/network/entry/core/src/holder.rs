@@ -39,7 +39,7 @@ pub fn has_handed_over(state: &State, node: &NodeId, now: WallMs) -> bool {
 }
 
 /// Returns the holder that has followed `node`, until it has tried to take the address.
-fn pending_successor<'a>(state: &'a State, node: &NodeId) -> Option<&'a NodeId> {
+pub(crate) fn pending_successor<'a>(state: &'a State, node: &NodeId) -> Option<&'a NodeId> {
     let entry = state.entry()?;
     let holder = entry.holder.as_ref()?;
     let is_successor = entry.previous.as_ref() == Some(node);

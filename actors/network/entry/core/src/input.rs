@@ -4,6 +4,7 @@ use crate::{HostNetwork, Mac};
 use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::Fault;
 use jaco_model::address_records::AddressRecords;
+use jaco_model::request_hold::AddressUse;
 use jaco_state::{AcmeSettings, State};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -45,6 +46,11 @@ pub enum Input {
     ProviderAnswered {
         op: OpId,
         result: Result<AddressRecords, String>,
+    },
+    /// The result of [`crate::Effect::Quiesce`].
+    Quiesced {
+        op: OpId,
+        usage: AddressUse,
     },
     /// The result of an operation of the driver.
     Finished {
@@ -97,6 +103,7 @@ impl Queued for Input {
             Input::Proposed { .. }
             | Input::StateConfirmed { .. }
             | Input::ProviderAnswered { .. }
+            | Input::Quiesced { .. }
             | Input::Finished { .. } => Policy::Keep,
         }
     }

@@ -1,9 +1,10 @@
 //! Decides which node holds the entry, and when it takes and drops the address.
 //!
 //! On each node, `address.rs` holds the address if the state names the node, `command.rs` runs
-//! `entry.command`, and `report.rs` reports the outcome and the node's fitness. On the leader,
-//! `holder.rs` proposes the moves that the state's queries call for, and `names.rs` keeps the
-//! records of `entry.names`. The driver is `jaco-entry`.
+//! `entry.command`, and `report.rs` reports the outcome and the node's fitness. `handover.rs` lets
+//! the last requests of an old holder end. On the leader, `holder.rs` proposes the moves that the
+//! state's queries call for, and `names.rs` keeps the records of `entry.names`. The driver is
+//! `jaco-entry`.
 //!
 //! Tested by `tests/entry` and by the simulator.
 
@@ -18,6 +19,7 @@ mod address;
 mod claim;
 mod command;
 mod core;
+mod handover;
 mod holder;
 mod names;
 mod reach;

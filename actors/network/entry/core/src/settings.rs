@@ -2,6 +2,7 @@
 
 use crate::HostNetwork;
 use jaco_model::entity::{EntryHost, LinkAddress};
+use jaco_model::request_hold::MAX_HOLD;
 use jaco_model::spec::DnsChoices;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -30,6 +31,15 @@ pub(crate) const YIELD_MAX: Duration = Duration::from_secs(3);
 pub(crate) const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
 /// The shortest interval between announcements against such a host.
 pub(crate) const DEFEND_EVERY: Duration = Duration::from_secs(1);
+
+/// The interval at which an old holder asks its proxy to quiesce the address.
+pub(crate) const QUIESCE_EVERY: Duration = Duration::from_millis(25);
+/// The time for its running requests. New connections wait meanwhile.
+pub(crate) const CLOSING_MAX: Duration = Duration::from_secs(3);
+/// The longest handover, which first waits for the end of a request hold.
+pub(crate) const HANDOVER_MAX: Duration = MAX_HOLD.saturating_add(CLOSING_MAX);
+/// The same for a daemon that stops. It waits 2 s for the next holder, who needs 0.5 s of them.
+pub(crate) const HANDOVER_AT_STOP_MAX: Duration = Duration::from_secs(1);
 
 /// The longest run of `entry.command`.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_mins(2);

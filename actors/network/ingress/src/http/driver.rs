@@ -85,6 +85,7 @@ impl DriverHandle {
             access_log,
             registry: UpstreamRegistry::default(),
             authenticator: Authenticator::new(Entropy.bytes()?),
+            entry_phase: watch::Sender::new(Phase::Serving),
             health: AtomicU8::new(Health::Starting as u8),
         });
         let (sender, phase) = watch::channel(Phase::Serving);
@@ -177,13 +178,31 @@ impl DriverHandle {
     pub fn drain(&self) {
         self.shared.holds.expire_all();
         self.shared.set_health(Health::Draining);
-        self.phase.send_if_modified(|phase| {
-            let begins = matches!(phase, Phase::Serving);
-            if begins {
-                *phase = Phase::Draining;
-            }
-            begins
-        });
+        for sender in [&*self.phase, &self.shared.entry_phase] {
+            change_phase(sender, Phase::is_serving, Phase::Draining);
+        }
+    }
+
+    /// Closes the connections to the entry's address after their running requests, and idle ones after
+    /// `last_requests`. The caller must keep new ones from arriving.
+    pub fn leave_entry(&self, last_requests: Duration) {
+        let leaving = Phase::Leaving(Instant::now() + last_requests);
+        change_phase(&self.shared.entry_phase, Phase::keeps_idle_connections, leaving);
+    }
+
+    /// Lets new connections to the entry's address stay open again.
+    pub fn return_to_entry(&self) {
+        let general = *self.phase.borrow();
+        change_phase(&self.shared.entry_phase, |phase| matches!(phase, Phase::Leaving(_)), general);
+    }
+
+    /// Returns true if a connection or a tunnel is open at the entry's address.
+    pub fn has_entry_connections(&self) -> bool {
+        self.shared.entry_phase.receiver_count() > 0
+    }
+
+    pub fn has_held_requests(&self) -> bool {
+        self.shared.holds.counts().iter().any(|(_, counts)| counts.waiting > 0)
     }
 
     /// Closes the listeners, and leaves the clients in their queues to the next proxy. Open
@@ -191,7 +210,7 @@ impl DriverHandle {
     pub async fn retire(&self, last_requests: Duration) {
         self.shared.holds.expire_all();
         self.open.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        self.phase.send_replace(Phase::Retired(Instant::now() + last_requests));
+        self.set_phase(Phase::Retired(Instant::now() + last_requests));
         for worker in &self.workers {
             let (done, closed) = oneshot::channel();
             worker.send(Command::CloseListeners(done)).await;
@@ -211,11 +230,27 @@ impl DriverHandle {
     pub async fn stop(&self, within: Duration) {
         self.shared.holds.expire_all();
         self.shared.set_health(Health::Draining);
-        self.phase.send_replace(Phase::Stopping(within));
+        self.set_phase(Phase::Stopping(within));
         self.open.lock().unwrap_or_else(PoisonError::into_inner).clear();
         // Each worker holds a receiver until it exits.
         self.phase.closed().await;
     }
+
+    fn set_phase(&self, phase: Phase) {
+        self.phase.send_replace(phase);
+        self.shared.entry_phase.send_replace(phase);
+    }
+}
+
+/// Enters the phase `next` if the present one `may_change`.
+fn change_phase(sender: &watch::Sender<Phase>, may_change: fn(Phase) -> bool, next: Phase) {
+    sender.send_if_modified(|phase| {
+        let changes = may_change(*phase);
+        if changes {
+            *phase = next;
+        }
+        changes
+    });
 }
 
 impl fmt::Debug for DriverHandle {

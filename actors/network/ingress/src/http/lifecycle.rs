@@ -37,6 +37,9 @@ pub(crate) enum Phase {
     Serving,
     /// New connections are still served, but clients are asked to disconnect.
     Draining,
+    /// Only for connections to the entry's address, which is about to move. Clients are asked to
+    /// disconnect, streams and tunnels end, and idle connections close at this time.
+    Leaving(Instant),
     /// The listeners are closed, and no request begins from this time on. Active requests, streams
     /// and tunnels have no time limit.
     Retired(Instant),
@@ -49,6 +52,10 @@ impl Phase {
         matches!(self, Phase::Serving)
     }
 
+    pub(crate) fn keeps_idle_connections(self) -> bool {
+        matches!(self, Phase::Serving | Phase::Draining)
+    }
+
     /// Returns true if the proxy has been retired for so long that its table may lack a guard.
     pub(crate) fn refuses_requests(self) -> bool {
         matches!(self, Phase::Retired(last_request) if Instant::now() >= last_request)
@@ -56,21 +63,27 @@ impl Phase {
 
     /// Completes when the connections that have no request must close.
     pub(crate) async fn closing(mut phase: watch::Receiver<Phase>) {
-        let is_closed = |phase: &Phase| matches!(phase, Phase::Retired(_) | Phase::Stopping(_));
-        let reached = phase.wait_for(is_closed).await.map(|phase| *phase);
-        if let Ok(Phase::Retired(last_request)) = reached {
+        let reached =
+            phase.wait_for(|phase| !phase.keeps_idle_connections()).await.map(|phase| *phase);
+        if let Ok(Phase::Leaving(last_request) | Phase::Retired(last_request)) = reached {
             // Boxed, because each idle connection holds this future.
             let _ = Box::pin(tokio::time::timeout_at(last_request, Phase::stopping(phase))).await;
         }
     }
 
-    /// Completes when the proxy ends its streams and tunnels.
+    /// Completes when streams and tunnels must end.
+    pub(crate) async fn ending_streams(mut phase: watch::Receiver<Phase>) {
+        let ends_streams = |phase: &Phase| matches!(phase, Phase::Leaving(_) | Phase::Stopping(_));
+        let _ = phase.wait_for(ends_streams).await;
+    }
+
+    /// Completes when the proxy stops.
     pub(crate) async fn stopping(mut phase: watch::Receiver<Phase>) {
         // An error means that all handles were dropped, which also stops the proxy.
         let _ = phase.wait_for(|phase| matches!(phase, Phase::Stopping(_))).await;
     }
 
-    /// Completes when the proxy starts draining, retires or stops.
+    /// Completes when the proxy starts draining, leaves the address, retires or stops.
     pub(crate) async fn draining(mut phase: watch::Receiver<Phase>) {
         let _ = phase.wait_for(|phase| !phase.is_serving()).await;
     }

@@ -37,6 +37,8 @@ pub(crate) struct Shared {
     pub(crate) authenticator: Authenticator,
     pub(crate) limiter: Arc<ConnectionLimiter>,
     pub(crate) upstream_tls: UpstreamTls,
+    /// The phase of the connections to the entry's address. Only they have receivers.
+    pub(super) entry_phase: watch::Sender<Phase>,
     pub(super) health: AtomicU8,
 }
 
@@ -60,11 +62,23 @@ pub(crate) struct Worker {
     pub(crate) pool: Rc<Pool>,
     pub(crate) tls: Arc<rustls::ServerConfig>,
     pub(crate) phase: watch::Receiver<Phase>,
-    pub(crate) routes: RouteCache,
+    pub(crate) routes: Rc<RouteCache>,
     pub(super) random: Cell<u64>,
 }
 
 impl Worker {
+    /// Returns the same state for one connection to the entry's address, with the phase of those.
+    pub(super) fn at_entry(&self) -> Worker {
+        Worker {
+            shared: self.shared.clone(),
+            pool: self.pool.clone(),
+            tls: self.tls.clone(),
+            phase: self.shared.entry_phase.subscribe(),
+            routes: self.routes.clone(),
+            random: Cell::new(self.random() | 1),
+        }
+    }
+
     pub(crate) fn phase(&self) -> Phase {
         *self.phase.borrow()
     }

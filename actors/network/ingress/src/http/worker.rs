@@ -51,7 +51,7 @@ pub(crate) fn start(
     let tls = shared.certificates.server(&shared.tickets)?;
     let serve = move || {
         let pool = Rc::new(Pool::new(shared.config.clock));
-        let routes = RouteCache::default();
+        let routes = Rc::new(RouteCache::default());
         // The state of xorshift must not be zero.
         let random = Cell::new(seed | 1);
         run(Rc::new(Worker { shared, pool, tls, phase, routes, random }), inbox)
@@ -99,7 +99,7 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<Command>) {
     }
     let within = match worker.phase() {
         Phase::Stopping(within) => within,
-        Phase::Serving | Phase::Draining | Phase::Retired(_) => Duration::ZERO,
+        Phase::Serving | Phase::Draining | Phase::Leaving(_) | Phase::Retired(_) => Duration::ZERO,
     };
     // Connections watch the same signal and close themselves.
     let _ = tokio::time::timeout(within, async {
@@ -144,7 +144,7 @@ async fn accept_one(worker: &Rc<Worker>, kind: ListenKind, listener: &tokio::net
             let Ok(stream) = Purpose::Ingress.admit(stream) else { return };
             let node_permit = limiter.acquire_node();
             let _ = configure_socket(&stream, worker.shared.config.send_timeout);
-            let open = OpenConnection::count(worker.clone());
+            let open = OpenConnection::count(worker_for(worker, &stream));
             spawn_local(task::isolated("http-connection", async move {
                 handshake::serve(open.worker.clone(), stream, from, kind, node_permit).await;
                 drop(open);
@@ -156,6 +156,16 @@ async fn accept_one(worker: &Rc<Worker>, kind: ListenKind, listener: &tokio::net
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
+}
+
+fn worker_for(worker: &Rc<Worker>, stream: &tokio::net::TcpStream) -> Rc<Worker> {
+    let entry = worker.shared.table.load().entry;
+    if let Some(entry) = entry
+        && stream.local_addr().is_ok_and(|local| entry.contains(local.ip()))
+    {
+        return Rc::new(worker.at_entry());
+    }
+    worker.clone()
 }
 
 /// Counts a connection as open until dropped.

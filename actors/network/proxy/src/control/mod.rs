@@ -18,7 +18,8 @@ use jaco_ingress_core::{Effect, Input, ListenKey, Table};
 use jaco_kit::{Branch, error_chain, task};
 use jaco_kit_core::OpId;
 use jaco_model::entity::FailingRoutes;
-use jaco_model::request_hold::{Quiesce, RunningRequests};
+use jaco_model::request_hold::{AddressUse, Quiesce, RunningRequests};
+use jaco_model::spec::EntryAddress;
 use jaco_model::{ErrorCode, Fault};
 use jaco_proxy_core::{Pid, RetiredProxy, Stop};
 use socket2::Socket;
@@ -215,6 +216,16 @@ impl ProxyHandle {
         let request = Request::Own(OwnRequest::Quiesce(call.clone()));
         let reply = task::blocking(move || proxies.ask(pid, &request, QUIESCE_TIMEOUT)).await;
         reply.ok_or_else(|| Fault::new(ErrorCode::Unreachable, "the proxy does not answer"))
+    }
+
+    /// Has the serving proxy close its connections to the entry's address, and let new ones wait. A
+    /// proxy that does not answer may still have some.
+    pub async fn quiesce_entry(&self, address: EntryAddress) -> AddressUse {
+        let Some(pid) = self.0.exchange().serving else { return AddressUse::Idle };
+        let proxies = self.0.launch.proxies.clone();
+        let request = Request::Own(OwnRequest::QuiesceEntry(address));
+        let reply = task::blocking(move || proxies.ask(pid, &request, QUIESCE_TIMEOUT)).await;
+        reply.unwrap_or(AddressUse::Closing)
     }
 
     /// Completes a change of proxies, and begins no other. If the daemon exited in the middle of

@@ -27,7 +27,7 @@ const STOP_MAX: Duration = Duration::from_secs(25);
 const PORTS_MIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Ingress {
-    http: DriverHandle,
+    pub(super) http: DriverHandle,
     ports: L4,
     pub(super) routes: RouteWatcher,
     pub(super) sockets: Arc<SocketPool>,

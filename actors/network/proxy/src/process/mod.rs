@@ -1,9 +1,11 @@
 //! The main loop of `jacod proxy`: requests one at a time, the silence of the daemon, and signals.
 
 mod control_socket;
+mod handover;
 mod host;
 mod ingress;
 mod socket_pool;
+mod syn_filter;
 mod unattended;
 
 use crate::client::Proxies;
@@ -12,6 +14,7 @@ use crate::frame::Frame;
 use crate::own_messages::{LogLevels, OwnRequest, Request, UnattendedPlan};
 use crate::settings::Startup;
 use control_socket::{Call, ControlSocket};
+use handover::Handover;
 use ingress::Ingress;
 use jaco_kit::{Clock, Supervisor, error_chain};
 use jaco_kit_core::Mono;
@@ -76,6 +79,7 @@ pub async fn serve(
         set_log_levels,
         life,
         ingress,
+        handover: Handover::default(),
         unattended: unattended.clone(),
         inheritance_end: None,
     };
@@ -112,6 +116,7 @@ struct Proxy {
     set_log_levels: fn(&LogLevels),
     life: Life,
     ingress: Ingress,
+    handover: Handover,
     unattended: Rc<UnattendedMode>,
     inheritance_end: Option<Mono>,
 }
@@ -122,6 +127,7 @@ impl Proxy {
         let mut next_look = self.clock.mono();
         loop {
             let now = self.clock.mono();
+            self.handover.end_if_lapsed(now, &self.ingress);
             if now >= next_look && self.life.is_left_alone(now) {
                 self.look_for_daemon(control).await;
                 next_look = self.clock.mono().plus(DAEMON_POLL);
@@ -227,6 +233,9 @@ impl Proxy {
             OwnRequest::Stats => reply(self.ingress.stats()),
             OwnRequest::FailingRoutes => reply(self.ingress.routes.failing()),
             OwnRequest::Quiesce(call) => reply(self.ingress.quiesce(&call)),
+            OwnRequest::QuiesceEntry(address) => {
+                reply(self.handover.quiesce(now, &self.ingress, address))
+            }
         }
     }
 

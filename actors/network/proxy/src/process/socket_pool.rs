@@ -1,5 +1,6 @@
 //! The proxy's copy of each listening socket, for the daemon and so for the next proxy.
 
+use super::syn_filter;
 use crate::sockets::with_keys;
 use jaco_ingress::PortStore;
 use jaco_proxy_core::SocketKey;
@@ -25,6 +26,8 @@ impl SocketPool {
         let mut sockets = self.lock();
         for (key, socket) in with_keys(inherited) {
             if !sockets.used.contains_key(&key) {
+                // The last proxy may have ended during a handover of the entry.
+                syn_filter::detach(&socket);
                 sockets.unused.insert(key, socket);
             }
         }

@@ -2,6 +2,7 @@
 
 use jaco_entry_core::{Binding, EntryCore, HostNetwork, Input, Interface, Mac, Settings};
 use jaco_kit_core::Mono;
+use jaco_model::request_hold::AddressUse;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
@@ -38,6 +39,8 @@ pub(crate) struct Host {
     /// It is set at first, so that only the tests of the uplink see a split host give way.
     pub(crate) loses_pings: bool,
     pub(crate) command_result: Option<Result<(), String>>,
+    /// The proxy's reply to a quiesce; `None` if it never comes.
+    pub(crate) usage: Option<AddressUse>,
 }
 
 impl Host {
@@ -59,6 +62,7 @@ impl Host {
             can_ask: true,
             loses_pings: true,
             command_result: Some(Ok(())),
+            usage: Some(AddressUse::Idle),
         }
     }
 

@@ -43,13 +43,17 @@ impl Lan {
             log: Vec::new(),
         };
         lan.apply(fixtures::init("c1", fixtures::node("n0", "n0", 1), None)).unwrap();
-        Arc::make_mut(lan.state.cluster.as_mut().unwrap()).feature_level = level::FLOOR;
+        lan.set_level(level::FLOOR);
         for at in 0..3 {
             lan.set_status(at, NodeStatus::Ready);
             lan.start(at);
         }
         lan.wait(2_000);
         lan
+    }
+
+    pub(crate) fn set_level(&mut self, level: u32) {
+        Arc::make_mut(self.state.cluster.as_mut().unwrap()).feature_level = level;
     }
 
     /// Starts a new daemon. Without a leader it gets no state.
@@ -195,6 +199,9 @@ impl Lan {
                 let is_answered = self.hosts[at].is_on_link() && !self.hosts[at].loses_pings;
                 let result = if is_answered { Ok(()) } else { Err("no answer".to_owned()) };
                 Some(Input::Finished { op, result })
+            }
+            Effect::Quiesce { op, .. } => {
+                self.hosts[at].usage.map(|usage| Input::Quiesced { op, usage })
             }
             // The tests in `names` have a provider.
             Effect::CallProvider { .. } => None,

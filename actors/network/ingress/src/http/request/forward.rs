@@ -316,7 +316,7 @@ impl RequestContext {
         let body = response.body_mut().take();
         let body = if is_compressed { Body::compressed(body) } else { body };
         let body = body.with_timeout(timeout).until(response_options.deadline);
-        *response.body_mut() = body.with_stop_signal(phase.map(Phase::stopping));
+        *response.body_mut() = body.with_stop_signal(phase.map(Phase::ending_streams));
         Ok(response)
     }
 }

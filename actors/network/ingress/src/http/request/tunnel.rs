@@ -59,7 +59,7 @@ pub(crate) async fn run(
     tokio::select! {
         ended = async { tokio::try_join!(upstream, downstream) } => return ended.map(|_| ()),
         () = idle_timeout(&activity, options.idle) => return Err(io::ErrorKind::TimedOut.into()),
-        () = Phase::stopping(options.phase) => {}
+        () = Phase::ending_streams(options.phase) => {}
     }
     let closing = async { tokio::join!(inbound.close(), outbound.close()) };
     // Reading on keeps a reset from discarding the close frames. Either side may have disconnected,

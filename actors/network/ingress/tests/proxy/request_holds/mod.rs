@@ -1,6 +1,7 @@
 //! Request holds, in virtual time: their beginning and end, and what a request meets afterwards.
 
 mod clients;
+mod entry;
 mod queue;
 mod running;
 

@@ -14,7 +14,7 @@ fn running(proxy: &Proxy, holds: bool) -> (u32, u32) {
 }
 
 /// Starts a service that sends `head`, and then echoes.
-async fn responding(head: String) -> u16 {
+pub(super) async fn responding(head: String) -> u16 {
     let service = scripted("127.0.0.1:0", move |mut stream| {
         let head = head.clone();
         async move {
