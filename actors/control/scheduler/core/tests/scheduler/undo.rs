@@ -42,7 +42,9 @@ fn deploy(world: &mut World, services: &[&str]) {
 
 /// The backups also have the volumes `of_images`.
 fn deploy_spec(world: &mut World, spec: DeploymentSpec, of_images: &[Part]) {
-    world.send_unchanged(jaco_fixtures::apply(spec)).unwrap();
+    let mut request = jaco_fixtures::apply_request(spec);
+    request.origin.directory = "/srv/shop".to_owned();
+    world.send_unchanged(Command::Apply(Box::new(request))).unwrap();
     let code = world.state.pending_code(&shop()).unwrap().clone();
     let before = world.state.at_revision(&shop(), code.previous).unwrap();
     for node in code.backups.keys() {

@@ -1,12 +1,16 @@
 //! Tests of an undo of projects' groups, standbys, moved data, anonymous volumes and omitted data.
 
-use super::{DB, FILES, command, deploy_spec, fill, refusal, revision, settle, undo};
+use super::{DB, FILES, command, deploy_spec, fill, plain, refusal, revision, settle, undo};
 use crate::world::{World, moves, shop, standbys};
+use jaco_model::command::Command;
 use jaco_model::entity::{Part, PartKind, Role};
 use jaco_model::local_backup::OmissionReason;
 use jaco_model::spec::{DeploymentSpec, Mount, ProjectData};
 use jaco_state::{DataGroup, host_of};
 use std::time::Duration;
+
+const OUTER: &str = "/srv/shop/media";
+const INNER: &str = "/srv/shop/media/photos";
 
 /// Returns two nodes on which `second` has run after `first`, with a backup between them.
 fn deployed(first: DeploymentSpec, second: DeploymentSpec, of_images: &[Part]) -> World {
@@ -175,4 +179,39 @@ fn a_reached_file_outside_the_groups_refuses_unless_it_is_configuration() {
     assert!(staying(with_file("/srv/app.db", "db")).is_empty());
     let config = OmissionReason::ConfigFile("/srv/app.conf".to_owned());
     assert_eq!(staying(with_file("/srv/app.conf", "files")), [config]);
+}
+
+fn with_directory(image: u32, path: &str) -> DeploymentSpec {
+    revision(&[&format!("web image={image} volume=data bind={path} hosts=a")])
+}
+
+#[test]
+fn a_directory_that_was_changed_through_a_nested_one_refuses_until_it_is_mounted_again() {
+    for (earlier, later) in [(OUTER, INNER), (INNER, OUTER)] {
+        let mut world = deployed(with_directory(1, earlier), with_directory(2, later), &[]);
+        let fault = refusal(&world, 1);
+        assert!(fault.message.contains(&format!("may have changed {earlier} through")), "{fault}");
+        let hint = fault.detail("hint").unwrap();
+        assert!(hint.starts_with("run `jaco rollback shop --to 1` first"), "{hint}");
+
+        world.send(Command::Rollback(plain(1))).unwrap();
+        rest(&mut world);
+        let way = world.state.way_back(&shop(), None).unwrap();
+        let parts = way.groups.iter().flat_map(|group| &group.parts);
+        assert_eq!(Vec::from_iter(parts.filter_map(|own| own.source.directory())), [earlier]);
+    }
+}
+
+#[test]
+fn a_changed_directory_that_was_no_mount_at_the_backup_refuses() {
+    for between in [INNER, "/srv/shop/other"] {
+        let mut world = World::new(2);
+        for path in [OUTER, between] {
+            world.apply(with_directory(1, path)).unwrap();
+            rest(&mut world);
+        }
+        deploy_spec(&mut world, with_directory(2, OUTER), &[]);
+        let fault = refusal(&world, 1);
+        assert!(fault.message.contains(&format!("{OUTER} was not saved")), "{fault}");
+    }
 }

@@ -220,7 +220,7 @@ fn choose(state: &State, name: &DeploymentName, to: Revision) -> Result<WayBack,
         if let Some(omission) = first.harmless_omission(own) {
             add_once(&mut staying, omission);
         } else {
-            own.check_still_mounted(state, &groups, &changes)?;
+            own.check_still_mounted(state, target, &groups, &changes)?;
             changed.push((own, first));
         }
     }
@@ -229,7 +229,7 @@ fn choose(state: &State, name: &DeploymentName, to: Revision) -> Result<WayBack,
     let mut locked_services = other_code::services(state, target, &changes);
     for group in groups {
         let wanted = Vec::from_iter(changed.iter().copied().filter(|(own, _)| own.is_in(&group)));
-        let Some(own) = sources::find(state, target, group, &wanted)? else { continue };
+        let Some(own) = sources::find(state, target, group, &wanted, &changes)? else { continue };
         let stopped = state.stopped_by_restore(&own.group, own.member.as_ref(), &own.node);
         locked_services.extend(stopped.services);
         locked_services.extend(wanted.iter().flat_map(|(data, _)| data.services()).cloned());

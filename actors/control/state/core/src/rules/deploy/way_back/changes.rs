@@ -9,7 +9,7 @@
 //! The last kind is from before feature level 10, follows revisions that the history has dropped, or is
 //! a plain rollback that has brought undone code back.
 
-use super::target_data::{Mounted, TargetData};
+use super::target_data::{Mounted, TargetData, mounted_by};
 use crate::State;
 use crate::rules::deploy::new_code::{Reach, has_same_image};
 use jaco_model::data::DataSource;
@@ -40,7 +40,9 @@ impl Change<'_> {
             ChangeKind::Deploy(code) => {
                 data.services().iter().any(|own| code.reached.contains(own))
             }
-            ChangeKind::Undo => data.mounts.iter().any(|mounted| self.has_replaced(mounted)),
+            ChangeKind::Undo => {
+                self.replaced().any(|own| data.mounts.iter().any(|mounted| mounted.overlaps(&own)))
+            }
             ChangeKind::Unrecorded(reach) => reach.has_group(&data.local.group),
         }
     }
@@ -64,9 +66,28 @@ impl Change<'_> {
         }
     }
 
-    pub(super) fn has_replaced(&self, mounted: &Mounted) -> bool {
-        let mut replaced = self.record.replaced_data.iter();
-        replaced.any(|own| Mounted::of(&own.part, &own.name) == *mounted)
+    /// Returns the data that an undo has replaced, or that the revision of other code mounts.
+    pub(super) fn mounts(&self, state: &State) -> Vec<Mounted> {
+        match self.kind {
+            ChangeKind::Undo => self.replaced().collect(),
+            ChangeKind::Deploy(_) | ChangeKind::Unrecorded(_) => {
+                mounted_by(state, &self.record.spec.name, self.record.number).unwrap_or_default()
+            }
+        }
+    }
+
+    /// Returns false if its backups or retired copies cannot have the data as a part of its own.
+    pub(super) fn may_have_saved(&self, state: &State, mounted: &Mounted) -> bool {
+        match self.kind {
+            ChangeKind::Deploy(code) => mounted_by(state, &self.record.spec.name, code.previous)
+                .is_none_or(|saved| saved.contains(mounted)),
+            ChangeKind::Undo => self.replaced().any(|own| own == *mounted),
+            ChangeKind::Unrecorded(_) => false,
+        }
+    }
+
+    fn replaced(&self) -> impl Iterator<Item = Mounted> {
+        self.record.replaced_data.iter().map(|own| Mounted::of(&own.part, &own.name))
     }
 
     /// Returns the reason for which the data may stay as it is.

@@ -71,13 +71,29 @@ pub(super) fn nothing_returns(to: Revision, staying: &[Omission]) -> Fault {
 }
 
 pub(super) fn no_longer_mounted(changed_in: &RevisionRecord, mounted: &Mounted) -> Fault {
-    let RevisionRecord { number, spec, .. } = changed_in;
+    let number = changed_in.number;
     let message = format!(
         "revision {number} may have changed {mounted}, which the current one does not mount"
     );
-    let hint =
-        format!("run `jaco rollback {} --to {number}` first, and then this command", spec.name);
-    Fault::new(ErrorCode::Conflict, message).with("hint", hint)
+    Fault::new(ErrorCode::Conflict, message).with("hint", way_to_mounts_of(changed_in))
+}
+
+/// That revision has no mount to which the data could return, so the hint names the target.
+pub(super) fn changed_through_other_mount(
+    changed_in: &RevisionRecord,
+    mounted: &Mounted,
+    target: &RevisionRecord,
+) -> Fault {
+    let message = format!(
+        "revision {} may have changed {mounted} through a directory inside or around it, and the \
+         current one has no mount to which it can return",
+        changed_in.number
+    );
+    Fault::new(ErrorCode::Conflict, message).with("hint", way_to_mounts_of(target))
+}
+
+fn way_to_mounts_of(RevisionRecord { number, spec, .. }: &RevisionRecord) -> String {
+    format!("run `jaco rollback {} --to {number}` first, and then this command", spec.name)
 }
 
 pub(super) fn several_instants(group: &DataGroup) -> Fault {

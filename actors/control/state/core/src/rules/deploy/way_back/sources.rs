@@ -21,6 +21,7 @@ pub(super) fn find(
     target: &RevisionRecord,
     group: DataGroup,
     wanted: &[Changed<'_>],
+    changes: &[Change<'_>],
 ) -> Result<Option<ReturningGroup>, Fault> {
     let earliest = wanted.iter().min_by_key(|(_, change)| {
         // Unrecorded code has come before the recorded change of the same revision.
@@ -32,7 +33,7 @@ pub(super) fn find(
         Some(_) | None => return Err(refusals::group_unreachable(state, &group)),
     };
     let search = Search { state, target, change, group, node };
-    match change.kind {
+    let found = match change.kind {
         ChangeKind::Deploy(code) if code.previous >= target.number => {
             search.in_backups(code, wanted).map(Some)
         }
@@ -41,7 +42,11 @@ pub(super) fn find(
         ChangeKind::Unrecorded(_) => {
             Err(search.no_backup(data, "none was asked for, or it is too old"))
         }
+    }?;
+    for (data, _) in wanted {
+        search.check_saved(data, changes)?;
     }
+    Ok(found)
 }
 
 /// The search for a group's data from before one change.
@@ -94,6 +99,21 @@ impl Search<'_> {
             origin: Origin::Backup(Box::new(backup)),
             written_by: code.previous,
         })
+    }
+
+    /// Rejects a changed volume or directory that was no mount when the data was saved. The rest of its
+    /// group would return without it.
+    fn check_saved(&self, data: &TargetData, changes: &[Change<'_>]) -> Result<(), Fault> {
+        let named = data.mounts.iter().filter(|mounted| matches!(mounted, Mounted::Named(_)));
+        for mounted in named.filter(|mounted| mounted.is_in(&self.group)) {
+            if !self.change.may_have_saved(self.state, mounted)
+                && data.first_change_of(self.state, mounted, changes).is_some()
+            {
+                let reason = format!("{mounted} was not saved as a mount of its own");
+                return Err(self.no_backup(data, &reason));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the backups of a deploy that their nodes still have.

@@ -1,15 +1,17 @@
 //! The data of the revision to which an undo returns.
 //!
 //! Other revisions may mount it in other services and at other paths, so it is identified by the names of
-//! its volumes and host directories.
+//! its volumes and host directories. They may also mount a directory inside or around one of those, which
+//! lets their code change it, but is no place to which it can return.
 
-use super::changes::{Change, ChangeKind};
+use super::changes::Change;
 use super::refusals;
 use crate::{DataGroup, LocalData, State};
-use jaco_model::data::keeps_anonymous_volumes;
+use jaco_model::data::{keeps_anonymous_volumes, shares_data};
 use jaco_model::entity::{Part, PartKind, RevisionRecord};
-use jaco_model::{Fault, ServiceName};
+use jaco_model::{DeploymentName, Fault, Revision, ServiceName};
 use std::fmt;
+use std::path::Path;
 
 /// The data that some services of the target revision share.
 #[derive(Debug)]
@@ -47,6 +49,20 @@ pub(super) fn of(state: &State, target: &RevisionRecord) -> Vec<TargetData> {
     all.into_iter().map(with_mounts).collect()
 }
 
+/// Returns the data of all groups of a revision, or `None` if that is not kept.
+pub(super) fn mounted_by(
+    state: &State,
+    name: &DeploymentName,
+    number: Revision,
+) -> Option<Vec<Mounted>> {
+    let mut all = Vec::new();
+    for DataGroup { parts, services, .. } in state.at_revision(name, number)?.groups_of(name) {
+        all.extend(parts.iter().map(|(part, source)| Mounted::of(part, &source.copy_name(part))));
+        all.extend(services.into_iter().map(Mounted::Anonymous));
+    }
+    Some(all)
+}
+
 impl TargetData {
     pub(super) fn services(&self) -> &[ServiceName] {
         &self.local.group.services
@@ -62,18 +78,29 @@ impl TargetData {
     pub(super) fn check_still_mounted(
         &self,
         state: &State,
+        target: &RevisionRecord,
         current: &[DataGroup],
         changes: &[Change<'_>],
     ) -> Result<(), Fault> {
         for mounted in self.mounts.iter().filter(|mounted| !mounted.is_in_any(current)) {
-            let has_changed_it = |change: &&Change<'_>| {
-                change.has_changed(self) && mounted.was_open_to(state, change)
-            };
-            if let Some(change) = changes.iter().find(has_changed_it) {
+            let Some(change) = self.first_change_of(state, mounted, changes) else { continue };
+            if change.mounts(state).contains(mounted) {
                 return Err(refusals::no_longer_mounted(change.record, mounted));
             }
+            return Err(refusals::changed_through_other_mount(change.record, mounted, target));
         }
         Ok(())
+    }
+
+    /// Returns the first change that could write to one of its mounts.
+    pub(super) fn first_change_of<'a>(
+        &self,
+        state: &State,
+        mounted: &Mounted,
+        changes: &'a [Change<'a>],
+    ) -> Option<&'a Change<'a>> {
+        let mut own = changes.iter().filter(|change| change.has_changed(self));
+        own.find(|change| change.mounts(state).iter().any(|other| mounted.overlaps(other)))
     }
 }
 
@@ -99,13 +126,15 @@ impl Mounted {
         groups.iter().any(|group| self.is_in(group))
     }
 
-    fn was_open_to(&self, state: &State, change: &Change<'_>) -> bool {
-        if matches!(change.kind, ChangeKind::Undo) {
-            return change.has_replaced(self);
-        }
-        let name = &change.record.spec.name;
-        let then = state.at_revision(name, change.record.number);
-        then.is_some_and(|then| self.is_in_any(&then.groups_of(name)))
+    /// Returns true for the same data, and for host directories of which one is inside the other.
+    pub(super) fn overlaps(&self, other: &Mounted) -> bool {
+        let directories = self.directory().zip(other.directory());
+        self == other || directories.is_some_and(|(own, other)| shares_data(own, other))
+    }
+
+    fn directory(&self) -> Option<&str> {
+        let Mounted::Named(name) = self else { return None };
+        Path::new(name).is_absolute().then_some(name.as_str())
     }
 }
 
