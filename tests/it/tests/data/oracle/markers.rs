@@ -1,5 +1,6 @@
 //! Writes and reads a marker in the mounts of containers, by the paths that the engine gives.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -54,11 +55,17 @@ pub(crate) fn read(
     Ok(fs::read_to_string(present.file)?)
 }
 
-/// Returns the containers of a deployment that run, or that a backup has paused.
+/// Returns the newest container of each replica that runs, or that a backup has paused. An apply
+/// returns while a replaced one still drains, and that may have mounts which the project has dropped.
 pub(crate) fn running(node: &Node, deployment: &str) -> Result<Vec<Container>> {
-    let mut containers = node.containers(deployment)?;
-    containers.retain(|container| ["running", "paused"].contains(&container.state.as_str()));
-    Ok(containers)
+    let mut newest = BTreeMap::new();
+    // They are sorted by generation.
+    for container in node.containers(deployment)? {
+        if ["running", "paused"].contains(&container.state.as_str()) {
+            newest.insert(container.replica.clone(), container);
+        }
+    }
+    Ok(newest.into_values().collect())
 }
 
 fn writable(node: &Node, deployment: &str) -> Result<Vec<Mount>> {

@@ -6,10 +6,12 @@ use anyhow::{Context, Result};
 use jaco_it::{Cluster, Node, Random, Run};
 use serde_json::{Value, json};
 
+use super::markers::Mount;
 use super::{CLIENT, HEIR, HOME};
 
 /// The same program with and without a `VOLUME`, each also under the name of a mirror.
 const IMAGES: [&str; 2] = ["plain", "with-volume"];
+const IMAGE_VOLUME: &str = "/image";
 const MIRROR: &str = "mirror/";
 
 /// Only [`Project::deploy_new_image`] uses the second.
@@ -22,7 +24,7 @@ const SERVICES: [&str; 3] = ["db", "web", "worker"];
 
 pub(crate) fn import_images(c: &Cluster) -> Result<()> {
     let files = [("probe".to_owned(), fs::read(c.probe())?)];
-    for (image, volumes) in IMAGES.into_iter().zip([json!({}), json!({ "/image": {} })]) {
+    for (image, volumes) in IMAGES.into_iter().zip([json!({}), json!({ IMAGE_VOLUME: {} })]) {
         for version in VERSIONS {
             // The label gives each version a digest of its own.
             let labels = json!({ "version": version });
@@ -112,6 +114,21 @@ impl Project {
         self.apply(c, &[])?.exits(0)
     }
 
+    /// Returns true if the compose file or the image of its service has a mount at that target.
+    pub(crate) fn declares(&self, mount: &Mount) -> bool {
+        let service = &self.compose["services"][&mount.service];
+        let has_volume = service["image"].as_str().is_some_and(|image| image.contains(IMAGES[1]));
+        let mut mounts =
+            service["volumes"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        (has_volume && mount.target == IMAGE_VOLUME)
+            || mounts.any(|text| text.rsplit(':').next() == Some(mount.target.as_str()))
+    }
+
+    /// Gives the service of a mount an anonymous volume at its target, from the next apply on.
+    pub(crate) fn declare_anonymous(&mut self, mount: &Mount) {
+        self.push_mount(&mount.service, &mount.target);
+    }
+
     /// Writes the compose file and applies it, without checking the exit code.
     pub(crate) fn apply(&mut self, c: &Cluster, flags: &[&str]) -> Result<Run> {
         let client = self.client(c);
@@ -176,10 +193,14 @@ impl Project {
             mount = format!("{}:{mount}", self.create(c, &source, random)?);
             self.sources.push(source);
         }
+        self.push_mount(service, &mount);
+        Ok(())
+    }
+
+    fn push_mount(&mut self, service: &str, mount: &str) {
         if let Some(mounts) = self.compose["services"][service]["volumes"].as_array_mut() {
             mounts.push(json!(mount));
         }
-        Ok(())
     }
 
     /// Prepares a source as its user would, and returns its text in the compose file.

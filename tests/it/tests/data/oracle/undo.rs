@@ -161,7 +161,19 @@ fn try_deletion(c: &Cluster, project: &mut Project, findings: &mut Findings) -> 
     let is_retired = deleted.stdout.contains("--restore-from @local");
     let flags: &[&str] = if is_retired { &["--restore-from", "@local"] } else { &[] };
     project.apply(c, flags)?.exits(0)?;
-    judge(node, project, &written, "", findings.tally(Step::Recovery))
+    let (declared, undeclared): (Vec<_>, Vec<_>) =
+        written.into_iter().partition(|marker| project.declares(&marker.mount));
+    judge(node, project, &declared, "", findings.tally(Step::Recovery))?;
+    if undeclared.is_empty() {
+        return Ok(());
+    }
+    // An anonymous volume that an undo has restored stays mounted under code that does not declare it.
+    // A new deployment mounts only what it declares, and must have those files once it does.
+    for marker in &undeclared {
+        project.declare_anonymous(&marker.mount);
+    }
+    project.apply(c, &[])?.exits(0)?;
+    judge(node, project, &undeclared, "", findings.tally(Step::Recovery))
 }
 
 /// Waits until the volumes are gone from their places. Their markers would otherwise prove nothing.
