@@ -11,8 +11,10 @@ use crate::http::upstream::registry::{RouteState, UpstreamSet};
 use crate::http::upstream::retry::Release;
 use hyper::body::Body as _;
 use hyper::{Method, Request, StatusCode, Version};
+use jaco_ingress_core::request::RouteMatch;
 use jaco_ingress_core::{Route, Table};
 use jaco_model::request_hold::MAX_HOLD;
+use jaco_model::spec::ForwardAuth;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -98,10 +100,10 @@ impl RequestContext {
         let mut release = None;
         loop {
             let table = shared.table.load_full();
-            let route_state = self.route_state(match (self.held.get(), recipient) {
-                (None, _) => route,
-                (Some(_), Recipient::Service) => newest_route(route, &table)?,
-                (Some(_), Recipient::AuthService) => newest_auth_route(route, &table),
+            let route_state = self.route_state(&match (self.held.get(), recipient) {
+                (None, _) => route.clone(),
+                (Some(_), Recipient::Service) => self.newest_route(&route.spec.domain, &table)?,
+                (Some(_), Recipient::AuthService) => newest_auth_route(route, &table).clone(),
             });
             let mut upstreams = route_state.upstreams(&table, shared);
             if upstreams.is_none() && self.held.get().is_none() {
@@ -125,6 +127,25 @@ impl RequestContext {
             }
             return Ok(Some(Admission { route_state, upstreams, running, release }));
         }
+    }
+
+    /// Returns the request's route in `table`. The request has passed only the checks of its own table,
+    /// so it is refused if the newest one has others for its path, or gives it to another deployment.
+    fn newest_route(&self, domain: &str, table: &Table) -> Result<Arc<Route>, LocalReply> {
+        let no_route = || LocalReply::new(StatusCode::NOT_FOUND, "no_route");
+        let passed = self.match_in(&self.table, domain).ok_or_else(no_route)?;
+        let newest = self.match_in(table, domain).ok_or_else(no_route)?;
+        let is_passed =
+            |guard: &Arc<Route>| passed.guards.iter().any(|former| implies_access(former, guard));
+        let may_pass = implies_access(&passed.route, &newest.route)
+            && newest.guards.iter().all(is_passed)
+            && newest.route.spec.target.is_some()
+            && newest.route.spec.options.redirect.is_none();
+        if may_pass { Ok(newest.route) } else { Err(LocalReply::unavailable("route_changed", 1)) }
+    }
+
+    fn match_in(&self, table: &Table, domain: &str) -> Option<RouteMatch<'_>> {
+        table.virtual_hosts.get(domain)?.find(self.uri.path()).ok()
     }
 
     /// An open gate vouches only for the table that was current both before and after it was passed.
@@ -162,18 +183,35 @@ impl Drop for HoldTimer<'_> {
     }
 }
 
-/// Returns the route that `table` has in the place of `route`. The request has passed only the checks
-/// of `route`, so it is refused if the other one may ask for more, or is not for the same deployment.
-fn newest_route<'a>(route: &Route, table: &'a Table) -> Result<&'a Arc<Route>, LocalReply> {
-    let newest = table.route(&route.spec.domain, &route.spec.path);
-    let newest = newest.ok_or_else(|| LocalReply::new(StatusCode::NOT_FOUND, "no_route"))?;
-    let options = &newest.spec.options;
-    let has_checks = newest.has_guards() || !options.vouched_headers.is_empty();
-    let has_other_checks = has_checks && *options != route.spec.options;
-    if has_other_checks || newest.deployment != route.deployment || newest.spec.target.is_none() {
-        return Err(LocalReply::unavailable("route_changed", 1));
+/// Returns true if `newest` admits each request that `passed` has admitted. A rate limit is left out,
+/// because it bounds the arrival of requests and not who may send them.
+fn implies_access(passed: &Route, newest: &Route) -> bool {
+    let old = &passed.spec.options;
+    let new = &newest.spec.options;
+    let is_exempt_from_maintenance = new.maintenance.as_ref().is_none_or(|new| {
+        old.maintenance.as_ref().is_some_and(|old| is_subset(&old.allow, &new.allow))
+    });
+    newest.deployment == passed.deployment
+        && (new.methods.is_empty() || new.methods == old.methods)
+        && (new.ip_allow.is_empty() || new.ip_allow == old.ip_allow)
+        && is_subset(&new.ip_deny, &old.ip_deny)
+        && (new.basic_auth.is_none() || new.basic_auth == old.basic_auth)
+        && is_same_question(old.forward_auth.as_deref(), new.forward_auth.as_deref())
+        && is_subset(&new.vouched_headers, &old.vouched_headers)
+        && is_exempt_from_maintenance
+}
+
+/// Ignores the timeout. A removal counts as a change, because the request carries the answer's headers.
+fn is_same_question(old: Option<&ForwardAuth>, new: Option<&ForwardAuth>) -> bool {
+    match (old, new) {
+        (Some(old), Some(new)) => *old == ForwardAuth { timeout: old.timeout, ..new.clone() },
+        (None, None) => true,
+        (Some(_), None) | (None, Some(_)) => false,
     }
-    Ok(newest)
+}
+
+fn is_subset<T: PartialEq>(some: &[T], all: &[T]) -> bool {
+    some.iter().all(|item| all.contains(item))
 }
 
 /// Returns the route to the same auth service in `table`, which may have another port.

@@ -6,7 +6,7 @@ mod queue;
 mod running;
 
 use crate::access_log::lines;
-use crate::forward_auth::{guarded, settings};
+use crate::forward_auth::{add, compiled, guarded, route, settings};
 use crate::support::{Proxy, TIMEOUT, echo, read_all, table};
 use crate::virtual_time;
 use jaco_ingress::HoldCounts;
@@ -232,6 +232,39 @@ fn a_held_request_passes_no_route_that_was_removed_or_got_a_guard() {
             let proxy = proxy_with(without_database(port));
             let mut stream = send_held(&proxy, GET).await;
             proxy.serve(table);
+            expect_status(&mut stream, status).await;
+        }
+    });
+}
+
+#[test]
+fn a_held_request_meets_the_guard_of_a_new_route_for_any_spelling_of_its_path() {
+    virtual_time::run(async {
+        let port = echo_port().await;
+        let mut admin = route("/admin", "web", port);
+        admin.options.methods.insert("POST".to_owned());
+        let mut newest = serving(port);
+        add(&mut newest, compiled("shop", &admin));
+        for (line, status) in [("GET /admin/users", 503), ("GET /Admin", 503), ("GET /cart", 200)] {
+            let proxy = proxy_with(without_database(port));
+            let mut stream = send_held(&proxy, &GET.replace("GET /", line)).await;
+            proxy.serve(newest.clone());
+            expect_status(&mut stream, status).await;
+        }
+    });
+}
+
+#[test]
+fn a_held_request_passes_a_guarded_route_unless_its_access_has_changed() {
+    virtual_time::run(async {
+        let port = echo_port().await;
+        let before = guarded(port, settings(port));
+        let impatient = ForwardAuth { timeout: Millis::secs(5), ..settings(port) };
+        let stricter = ForwardAuth { path: "/verify/admins".to_owned(), ..settings(port) };
+        for (auth, status) in [(impatient, 200), (stricter, 503)] {
+            let proxy = proxy_with(awaiting(before.clone(), "web", "db"));
+            let mut stream = send_held(&proxy, &GET.replace("GET /", "GET /app")).await;
+            proxy.serve(guarded(port, auth));
             expect_status(&mut stream, status).await;
         }
     });
