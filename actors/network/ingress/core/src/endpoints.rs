@@ -6,7 +6,7 @@ use jaco_model::entity::{Desired, Instance, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use jaco_model::{InstanceId, NodeId};
 use jaco_queries::{Preference, awaited_services, namespace_owner, preference_of, takes_requests};
-use jaco_state::{State, down_node_of};
+use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -94,9 +94,7 @@ fn mark_reserves(endpoints: &mut [Endpoint], is_up_to_date: impl Fn(&InstanceId)
 
 /// Returns the endpoint of an instance that takes requests.
 fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<Endpoint> {
-    // A node that is down never quiesces, and its retired replica may have a successor with newer data.
-    let is_abandoned = instance.desired != Desired::Run && down_node_of(state, instance).is_some();
-    if is_abandoned || !takes_requests(state, instance) {
+    if !takes_requests(state, instance) {
         return None;
     }
     let nodes = state.nodes.get(&local.me).zip(state.nodes.get(&instance.node));

@@ -52,49 +52,27 @@ pub fn affected_services(
     spec: &DeploymentSpec,
     stopped: &ServiceName,
 ) -> BTreeSet<ServiceName> {
-    let is_dispensable = has_ready_peer(state, spec, stopped);
-    let needs_it = |service: &&ServiceSpec| {
-        service.name == *stopped
-            || (!is_dispensable && spec.services_used_by(&service.name).contains(stopped))
-    };
-    let visited = spec.services.values().filter(|service| has_visitors(spec, service));
-    visited.filter(needs_it).map(|service| service.name.clone()).collect()
+    services_that_need(state, spec, stopped).cloned().collect()
 }
 
 /// Returns the services to quiesce before a ready instance is stopped on purpose. There are none if
 /// another replica serves, or if the service is not meant to come back.
 pub fn services_to_quiesce(state: &State, instance: &Instance) -> BTreeSet<ServiceName> {
-    let Instance { deployment, service, .. } = instance;
-    let key = (deployment.clone(), service.clone());
-    let is_substitute = |other: &Arc<Instance>| {
-        other.id != instance.id
-            && other.desired == Desired::Run
-            // Two replicas that restart together would each rely on the other.
-            && other.status.in_place_done >= other.in_place
-            && shown_state(state, other).is_ready()
-    };
-    match state.current(deployment) {
-        Some(record)
-            if state.feature_level() >= level::QUIESCED_STOPS
-                && instance.run.is_none()
-                && is_meant_to_serve(state, deployment, service)
-                && !state.instances_of_service(&key).any(is_substitute) =>
-        {
-            affected_services(state, &record.spec, service)
+    match state.current(&instance.deployment) {
+        Some(record) if is_indispensable(state, instance) => {
+            affected_services(state, &record.spec, &instance.service)
         }
         Some(_) | None => BTreeSet::new(),
     }
 }
 
 /// Returns true for an instance that takes requests. A retired one does so until its node has quiesced
-/// the proxies, if nothing else would serve and that node is not down.
+/// the proxies, if nothing else would serve and that node is not down. A node that is down never
+/// quiesces, and its replica may have a successor with newer data.
 pub fn takes_requests(state: &State, instance: &Instance) -> bool {
     match instance.desired {
         Desired::Run => instance.status.state.is_ready(),
-        Desired::Stop => {
-            shown_state(state, instance).is_ready()
-                && !services_to_quiesce(state, instance).is_empty()
-        }
+        Desired::Stop => shown_state(state, instance).is_ready() && needs_quiesce(state, instance),
     }
 }
 
@@ -119,6 +97,46 @@ pub fn is_away(state: &State, deployment: &DeploymentName, service: &ServiceName
     !has_ready_replica(state, deployment, service)
         && is_meant_to_serve(state, deployment, service)
         && state.replicas_of(&key).any(|replica| is_expected_back(state, replica))
+}
+
+/// Returns true if there are [`services_to_quiesce`]. It stops at the first, because each routed service
+/// asks this about all that it uses, and whole sets would make that quadratic.
+fn needs_quiesce(state: &State, instance: &Instance) -> bool {
+    let Some(record) = state.current(&instance.deployment) else { return false };
+    is_indispensable(state, instance)
+        && services_that_need(state, &record.spec, &instance.service).next().is_some()
+}
+
+/// Returns true if an instance's service is meant to serve, and no other replica can stand in for it.
+fn is_indispensable(state: &State, instance: &Instance) -> bool {
+    let Instance { deployment, service, .. } = instance;
+    let key = (deployment.clone(), service.clone());
+    let is_substitute = |other: &Arc<Instance>| {
+        other.id != instance.id
+            && other.desired == Desired::Run
+            // Two replicas that restart together would each rely on the other.
+            && other.status.in_place_done >= other.in_place
+            && shown_state(state, other).is_ready()
+    };
+    state.feature_level() >= level::QUIESCED_STOPS
+        && instance.run.is_none()
+        && is_meant_to_serve(state, deployment, service)
+        && !state.instances_of_service(&key).any(is_substitute)
+}
+
+/// Returns the services with visitors that need `stopped`.
+fn services_that_need<'a>(
+    state: &State,
+    spec: &'a DeploymentSpec,
+    stopped: &'a ServiceName,
+) -> impl Iterator<Item = &'a ServiceName> {
+    let is_dispensable = has_ready_peer(state, spec, stopped);
+    let needs_it = move |service: &&ServiceSpec| {
+        service.name == *stopped
+            || (!is_dispensable && spec.services_used_by(&service.name).contains(stopped))
+    };
+    let visited = spec.services.values().filter(move |service| has_visitors(spec, service));
+    visited.filter(needs_it).map(|service| &service.name)
 }
 
 fn has_visitors(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
