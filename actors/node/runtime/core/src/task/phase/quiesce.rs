@@ -33,8 +33,8 @@ const COUNTING_INTERVAL: Duration = Duration::from_millis(250);
 const HOLDING_INTERVAL: Duration = Duration::from_millis(20);
 const WITHDRAWING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The longest wait for silent nodes, and for the requests of containers, which are never held. The
-/// margin lets a request that began just before the first call arrived be counted as slow.
+/// The longest wait for silent nodes, and for the requests that began before the hold. The margin lets
+/// a request that began just before the first call arrived be counted as slow.
 const HOLDING_MAX: Duration = SLOW_AFTER.saturating_add(Duration::from_millis(250));
 
 /// The longest wait of the stop signal for the report, because a stop needs no leader.
