@@ -18,6 +18,7 @@ pub(super) fn watch_routes(world: &mut World, host: HostId) {
         return;
     }
     proxy.watched_at = now.mono;
+    proxy.routes.set_hold_ends(proxy.holds.ends());
     let probes = proxy.routes.round(now.mono, table, |_| std::mem::take(&mut proxy.visits));
     let results =
         Vec::from_iter(probes.iter().map(|probe| ask_replica(world, host, &probe.endpoint)));
