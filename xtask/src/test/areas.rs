@@ -109,6 +109,7 @@ pub(super) static AREAS: [Area; 31] = [
         labs: &[
             "isolation_holds_through_reboots_and_node_replacement",
             "names_are_right_through_deaths_and_partitions",
+            "the_kernel_ends_a_delay_without_the_daemon",
             "networks_are_isolated_from_each_other",
             "a_site_over_a_vpn_as_the_manual_has_it",
         ],
