@@ -102,7 +102,7 @@ pub(crate) fn summary(node: &NodeView) -> String {
     Vec::from_iter(replicas.into_iter().chain(descriptions)).join(", ")
 }
 
-fn is_replica(view: &WorkView) -> bool {
+pub(crate) fn is_replica(view: &WorkView) -> bool {
     matches!(view.kind, WorkKind::Replica | WorkKind::Singleton)
 }
 

@@ -231,10 +231,10 @@ fn confirm(globals: &Globals, plan: &Plan) -> Outcome {
 }
 
 fn store_marks(client: &Client, plan: &Plan) -> Outcome {
-    // From here on, Ctrl-C takes effect only in a wait. A host without its mark would count as done.
+    // From here on, Ctrl-C takes effect only in a wait, which says in which state it leaves the host.
     let caught = client.until_interrupted(async { Ok(()) });
     caught.unwrap_or_else(|| Err(crate::wait::canceled()))?;
-    for (host, request) in &plan.new_marks {
+    for (host, request) in &plan.label_requests {
         client.call(LabelNode { name: host.clone(), body: request.clone() })?;
     }
     Ok(())

@@ -71,6 +71,13 @@ impl Cluster {
         groups.iter().filter(stays).map(|group| group.group.as_str()).collect()
     }
 
+    /// Returns true if the scheduler has found no node for the successor of a replica on a drained host.
+    pub(super) fn fits_nowhere(&self, replica: &str, host: &str) -> bool {
+        // Only then do the details of a row have reasons by node. A large cluster has only some named.
+        let rows = self.status.replicas.iter().filter(|row| row.id == replica && row.host == host);
+        rows.flat_map(|row| row.details.keys()).any(|key| self.node(key).is_some())
+    }
+
     pub(super) fn gaps(&self) -> Vec<Gap> {
         let mut gaps = Vec::from_iter(self.view.nodes.iter().filter_map(gap_of_node));
         if self.view.quorum.is_some_and(|quorum| quorum.healthy < quorum.voters) {

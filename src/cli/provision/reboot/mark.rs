@@ -2,6 +2,8 @@
 //!
 //! A run marks all its hosts first, and removes each mark when that host is done. So a repeat from any
 //! machine finds what is left, and a finished run leaves nothing.
+//!
+//! A repeat takes a host without a mark for done. So the marks are provisional until all are stored.
 
 use jaco_endpoints::view::{ClusterView, LabelNodeRequest, NodeCondition, NodeView};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Its value is the boot id from before the reboot.
 const BOOT_ID: &str = "jaco.reboot";
 const BEFORE: &str = "jaco.reboot.before";
+const PROVISIONAL: &str = "jaco.reboot.provisional";
 const ACCEPTED_PREFIX: &str = "jaco.reboot.accepts.";
 
 /// The record of a host that a run has yet to finish.
@@ -54,19 +57,30 @@ impl Mark {
         LabelNodeRequest { set, remove }
     }
 
-    /// Like [`Mark::storing`], and also removes the labels that are left of a reboot that was given up.
-    pub(super) fn replacing(&self, node: &NodeView) -> LabelNodeRequest {
-        let set = self.storing().set;
+    /// Returns the request that gives a node this mark provisionally. It also removes the labels that
+    /// are left of a reboot that was given up.
+    pub(super) fn proposing(&self, node: &NodeView) -> LabelNodeRequest {
+        let mut set = self.storing().set;
+        set.insert(PROVISIONAL.to_owned(), "true".to_owned());
         let mut remove = removing(node).remove;
         remove.retain(|key| !set.contains_key(key));
         LabelNodeRequest { set, remove }
     }
 }
 
+pub(super) fn is_provisional(node: &NodeView) -> bool {
+    node.labels.contains_key(PROVISIONAL)
+}
+
+/// Returns the request that makes a provisional mark final.
+pub(super) fn confirming() -> LabelNodeRequest {
+    LabelNodeRequest { set: BTreeMap::new(), remove: BTreeSet::from([PROVISIONAL.to_owned()]) }
+}
+
 /// Returns the request that removes the mark of a node.
 pub(super) fn removing(node: &NodeView) -> LabelNodeRequest {
     let is_own = |key: &&String| {
-        [BOOT_ID, BEFORE].contains(&key.as_str()) || key.starts_with(ACCEPTED_PREFIX)
+        [BOOT_ID, BEFORE, PROVISIONAL].contains(&key.as_str()) || key.starts_with(ACCEPTED_PREFIX)
     };
     let remove = node.labels.keys().filter(is_own).cloned().collect();
     LabelNodeRequest { set: BTreeMap::new(), remove }

@@ -26,8 +26,8 @@ pub(super) struct Plan {
     /// The expected order. Each turn chooses again, by [`take_next`].
     pub(super) order: Vec<String>,
     pub(super) skipped: Vec<String>,
-    /// The requests that mark the hosts that have no mark yet.
-    pub(super) new_marks: Vec<(String, LabelNodeRequest)>,
+    /// The requests that mark the hosts, and then those that confirm the marks.
+    pub(super) label_requests: Vec<(String, LabelNodeRequest)>,
     /// True if an earlier run has left some of the hosts.
     pub(super) is_repeat: bool,
     /// The sentences of the question. Without any, nothing is asked.
@@ -42,15 +42,20 @@ impl Plan {
         hosts: &[&HostFacts],
         request: &Request,
     ) -> Result<Plan, Fault> {
-        let mark_of = |host: &HostFacts| cluster.node(&host.name).and_then(Mark::of);
-        let earlier = hosts.iter().find_map(|host| mark_of(host));
+        let nodes = hosts.iter().filter_map(|host| cluster.node(&host.name));
+        let earlier = nodes.filter(|node| !mark::is_provisional(node)).find_map(Mark::of);
         let mut plan = Plan { is_repeat: earlier.is_some(), ..Plan::default() };
         // A gap that the earlier run has caused must not become an accepted one.
         let accepted = earlier.map_or_else(|| present_gaps(cluster), |mark| mark.accepted);
         let mut waiting = Vec::new();
         let mut to_reboot = Vec::new();
+        let mut confirmations = Vec::new();
         for &host in hosts {
-            let mark = mark_of(host);
+            let Some(node) = cluster.node(&host.name) else {
+                let message = format!("{} is no longer a member", host.name);
+                return Err(Fault::new(ErrorCode::Conflict, message));
+            };
+            let mark = Mark::of(node);
             if mark.is_none() && !is_wanted(host, request, plan.is_repeat)? {
                 plan.skipped.push(host.name.clone());
                 continue;
@@ -60,14 +65,16 @@ impl Plan {
                 refuse_host(&cluster.view, host)?;
                 to_reboot.push(host);
             }
-            if mark.is_none()
-                && let Some(node) = cluster.node(&host.name)
-            {
+            if mark.is_none() || mark::is_provisional(node) {
+                confirmations.push((host.name.clone(), mark::confirming()));
+            }
+            if mark.is_none() {
                 let boot_id = host.boot_id.clone();
                 let mark = Mark { boot_id, before: None, accepted: accepted.clone() };
-                plan.new_marks.push((host.name.clone(), mark.replacing(node)));
+                plan.label_requests.push((host.name.clone(), mark.proposing(node)));
             }
         }
+        plan.label_requests.extend(confirmations);
         while !waiting.is_empty() {
             plan.order.push(take_next(cluster, &mut waiting));
         }

@@ -3,7 +3,7 @@
 //! | mark | rebooted | waits for | steps |
 //! |---|---|---|---|
 //! | not begun | no | another host's turn, and a whole cluster | `Begin` |
-//! | begun | no | each standby that takes over, the drain, and the other nodes | `SwitchOver`, `Drain`, `Reboot` |
+//! | begun | no | each standby that takes over, the drain, and the other nodes | `SwitchOver`, `Drain`, `Force`, `Reboot` |
 //! | begun | yes | the node, its replicas, and a whole cluster | `Uncordon`, `Cordon`, `Finish` |
 //! | not begun | yes, by the user | nothing | `Finish` |
 //!
@@ -12,7 +12,7 @@
 use super::cluster::{Cluster, GapKind};
 use super::mark::{self, Availability, Mark};
 use crate::output::work;
-use jaco_endpoints::view::{LabelNodeRequest, NodeCondition, NodeView};
+use jaco_endpoints::view::{LabelNodeRequest, NodeCondition, NodeView, WorkView};
 use jaco_model::{ErrorCode, Fault};
 
 const ALL_GAPS: [GapKind; 4] =
@@ -36,6 +36,8 @@ pub(super) enum Step {
         to: String,
     },
     Drain,
+    /// Force the drain that is under way.
+    Force,
     Reboot,
     Uncordon,
     Cordon,
@@ -50,6 +52,10 @@ pub(super) struct Progress {
     pub(super) boot_id: String,
     /// True if this run has drained the node.
     pub(super) has_drained: bool,
+    /// True if the user has given `--force`.
+    pub(super) may_force: bool,
+    /// True if this run has forced the drain.
+    pub(super) has_forced: bool,
     /// The cluster's time when this run has asked for the reboot. RFC 3339.
     pub(super) rebooted_at: Option<String>,
 }
@@ -99,8 +105,7 @@ impl Decision<'_> {
             return self.before_drain();
         }
         if !self.node.conditions.contains(&NodeCondition::Drained) {
-            work::check_unblocked(self.node, "drain")?;
-            return Ok(Look::Waiting(work_left(self.node)));
+            return self.during_drain();
         }
         // Commits would wait for a standby that vanishes while it is in sync.
         let mut held =
@@ -126,6 +131,27 @@ impl Decision<'_> {
             }
             None => Look::Found(Step::Drain),
         })
+    }
+
+    /// A reboot stops a replica that fits on no other node anyway, so the drain is forced for it. That
+    /// would end a job, and override a paused rollout, so neither may be left.
+    fn during_drain(&self) -> Result<Look<Step>, Fault> {
+        let Progress { may_force, has_forced, .. } = *self.progress;
+        if may_force && !has_forced {
+            return Ok(Look::Found(Step::Force));
+        }
+        let must_stay = |view: &WorkView| {
+            work::is_replica(view) && self.cluster.fits_nowhere(&view.name, &self.node.hostname)
+        };
+        let mut rest = self.node.clone();
+        rest.remaining.retain(|view| !must_stay(view));
+        work::check_unblocked(&rest, "drain")?;
+        let remaining = &self.node.remaining;
+        if !has_forced && remaining.iter().any(must_stay) && remaining.iter().all(work::is_replica)
+        {
+            return Ok(Look::Found(Step::Force));
+        }
+        Ok(Look::Waiting(work_left(self.node)))
     }
 
     fn after_reboot(&self, before: Availability) -> Look<Step> {

@@ -7,7 +7,7 @@ use super::step::{self, Look, Progress, Step};
 use jaco_endpoints::view::{
     DataGroupView, DeploymentRow, EntryState, EntryView, LabelNodeRequest, NodeCondition,
     NodeState, NodeView, QuorumView, ReplicaRow, RouteRow, StandbyState, StandbyView, Suffrage,
-    SyncView,
+    SyncView, WorkKind, WorkView,
 };
 use jaco_model::Fault;
 use std::collections::BTreeMap;
@@ -21,6 +21,8 @@ struct World {
     groups: Vec<DataGroupView>,
     hosts: BTreeMap<String, HostFacts>,
     progress: Progress,
+    /// The number of label requests after which the next run loses the API.
+    labels_until_failure: Option<usize>,
     output: Vec<String>,
 }
 
@@ -74,6 +76,9 @@ impl World {
             ["here", host] => self.host(host).runs_this_command = true,
             ["disabled", host] => self.host(host).lacks_start_at_boot = true,
             ["locked", host] => self.host(host).needs_passphrase = true,
+            ["left", host, kind] => self.add_remaining(host, kind),
+            ["ended", host] => drop(self.node(host).remaining.pop()),
+            ["fails-after", count] => self.labels_until_failure = count.parse().ok(),
             ["plan", ref arguments @ ..] => {
                 if let Err(fault) = self.plan(arguments) {
                     self.output.push(format!("refused: {}", fault.message));
@@ -135,6 +140,27 @@ impl World {
         });
     }
 
+    /// Leaves a `job`, a `pinned` replica or one with a `paused` rollout on a drained node.
+    fn add_remaining(&mut self, host: &str, word: &str) {
+        let name = format!("shop-{word}-0");
+        let mut view = WorkView { name: name.clone(), ..WorkView::default() };
+        if word == "job" {
+            view.kind = WorkKind::Job;
+            view.description = "a job".to_owned();
+        } else {
+            view.kind = WorkKind::Replica;
+            view.remedy = Some("act".to_owned());
+        }
+        if word == "pinned" {
+            let details = BTreeMap::from([(host.to_owned(), "draining".to_owned())]);
+            let row =
+                ReplicaRow { id: name, host: host.to_owned(), details, ..ReplicaRow::default() };
+            self.cluster.status.replicas.push(row);
+        }
+        self.set_availability(host, false, vec![NodeCondition::Draining]);
+        self.node(host).remaining.push(view);
+    }
+
     /// Begins a run, as the command does once the user has agreed.
     fn plan(&mut self, arguments: &[&str]) -> Result<(), Fault> {
         let if_needed = arguments.contains(&"--if-needed");
@@ -148,10 +174,12 @@ impl World {
         let plan = Plan::new(&self.cluster, &self.groups, &hosts, &request)?;
         self.output.push(format!("order [{}]", plan.order.join(" ")));
         self.output.extend(plan.warnings.iter().map(|warning| format!("asks: {warning}")));
-        for (host, labels) in &plan.new_marks {
+        let n_stored = self.labels_until_failure.take().unwrap_or(usize::MAX);
+        for (host, labels) in plan.label_requests.iter().take(n_stored) {
             self.label(host, labels);
         }
-        self.progress = Progress::default();
+        let may_force = arguments.contains(&"--force");
+        self.progress = Progress { may_force, ..Progress::default() };
         Ok(())
     }
 
@@ -192,6 +220,11 @@ impl World {
             Step::Drain => {
                 self.set_availability(host, false, vec![NodeCondition::Drained]);
                 self.progress.has_drained = true;
+            }
+            Step::Force => {
+                self.set_availability(host, false, vec![NodeCondition::Drained]);
+                self.node(host).remaining.clear();
+                self.progress.has_forced = true;
             }
             Step::Reboot => {
                 self.host(host).boot_id.push('+');

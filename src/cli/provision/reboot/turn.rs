@@ -7,7 +7,7 @@ use super::mark::{self, Availability, Mark};
 use super::step::{self, Look, Progress, Step};
 use super::wait::{self, fetch, fetch_groups};
 use crate::connect::client::Client;
-use crate::output::{eprint_line, notice, work};
+use crate::output::{eprint_line, notice, visitors, work};
 use crate::verbs::deploy::apply::print_warning;
 use crate::wait::canceled;
 use crate::wait::moves::Move;
@@ -53,7 +53,9 @@ impl Turn<'_> {
     ) -> Outcome {
         let host = &machine.facts.name;
         let name = || host.clone();
-        let mut progress = Progress { boot_id: machine.boot_id()?, ..Progress::default() };
+        let may_force = self.request.force;
+        let mut progress =
+            Progress { boot_id: machine.boot_id()?, may_force, ..Progress::default() };
         self.until(host, || Ok(machine.look_for_daemon()))?;
         loop {
             let (step, cluster) = self.until(host, || {
@@ -71,9 +73,14 @@ impl Turn<'_> {
                     switched.push(group);
                 }
                 Step::Drain => {
-                    self.drain(&cluster, host)?;
+                    progress.has_forced = self.drain(&cluster, host)?;
                     progress.has_drained = true;
                     *now = format!("{host} is being drained, and has not rebooted");
+                }
+                Step::Force => {
+                    self.say(host, "stopping what cannot move, until the host is back");
+                    self.request_drain(host, true)?;
+                    progress.has_forced = true;
                 }
                 Step::Reboot => {
                     self.say(host, "rebooting");
@@ -130,26 +137,30 @@ impl Turn<'_> {
         watched.await_services(globals, client, request.limit)
     }
 
-    /// Starts the drain. It is forced for data without a standby, which then stops cleanly, while the
-    /// other replicas and the entry still move away.
-    fn drain(&self, cluster: &Cluster, host: &str) -> Outcome {
+    /// Starts the drain, and returns true if it is forced. It is so for data without a standby, which
+    /// then stops cleanly, while the other replicas and the entry still move away.
+    fn drain(&self, cluster: &Cluster, host: &str) -> Result<bool, Failure> {
         self.say(host, "draining");
-        let start = |force| {
-            let body = DrainNodeRequest { force, ..DrainNodeRequest::default() };
-            self.client.call_promptly(DrainNode { name: host.to_owned(), body })
-        };
-        let node = match start(self.request.force) {
+        match self.request_drain(host, self.request.force) {
+            Ok(()) => Ok(self.request.force),
             Err(failure) if failure.is(ErrorCode::InUse) => {
                 if cluster.staying(&fetch_groups(self.client, cluster)?, host).is_empty() {
                     return Err(failure);
                 }
                 self.await_runs(host)?;
-                start(true)?
+                self.request_drain(host, true)?;
+                Ok(true)
             }
-            started => started?,
-        };
+            Err(failure) => Err(failure),
+        }
+    }
+
+    fn request_drain(&self, host: &str, force: bool) -> Outcome {
+        let body = DrainNodeRequest { force, ..DrainNodeRequest::default() };
+        let node = self.client.call_promptly(DrainNode { name: host.to_owned(), body })?;
         // Its warnings are about the protection that the cluster lacks until the node is back.
         work::announce(self.globals, &node.work);
+        visitors::announce(self.globals, &node.visitors);
         Ok(())
     }
 
