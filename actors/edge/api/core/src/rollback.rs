@@ -13,6 +13,7 @@ use crate::plan::{Scenario, simulate};
 use crate::request::Requester;
 use crate::visitors::{self, Stop, Work};
 use crate::warning_kind::WarningKind;
+use crate::work::overlaps;
 use jaco_endpoints::view::{PreviewView, RollbackRequest, Warning};
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Reply, Rollback};
@@ -95,6 +96,8 @@ pub fn decide(
         undo::check_images(facts, current, restored, way, &mut findings)?;
         undo::ask(request, state, current, restored, way, &mut findings)?;
     } else {
+        let overlap = overlaps::rollback_notice(state, &after, &restored.spec);
+        findings.warn(WarningKind::Overlap, overlap);
         command.restore_data =
             data::list_rollback_changes(request, facts, command, restored, &mut findings)?;
         if command.restore_data.is_some() {

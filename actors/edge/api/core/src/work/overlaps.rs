@@ -1,4 +1,4 @@
-//! Tells of the workers whose old and new version run at the same time in an update.
+//! Tells of the workers whose old and new version run at the same time in an update or a rollback.
 //!
 //! A server needs that overlap. A worker has no visitors, and one that is a scheduler may then run
 //! a task twice.
@@ -10,28 +10,42 @@ use crate::facts::Facts;
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::database::Database;
-use jaco_model::entity::{Desired, Instance};
-use jaco_model::spec::{DeploymentSpec, ServiceSpec, UpdateOrder};
-use jaco_model::{ErrorCode, Fault, prose};
+use jaco_model::entity::{Desired, Instance, RevisionRecord};
+use jaco_model::spec::{DeploymentSpec, ServiceSpec, UpdateOrder, UpdatePolicy};
+use jaco_model::{ErrorCode, Fault, ServiceName, prose};
 use jaco_queries::routed_ports;
 use jaco_state::{State, is_up_to_date, shown_state};
 
 /// Returns one notice for all workers that the apply replaces start-first by default.
 pub(crate) fn notice(facts: &Facts, command: &ApplyDeployment) -> Option<Warning> {
-    let spec = &command.spec;
-    let services = spec.services.values().filter(|service| overlaps_by_default(service));
-    let mut workers =
-        Vec::from_iter(services.filter_map(|service| running_worker(&facts.state, spec, service)));
+    let workers = workers(&facts.state, &command.spec, |service| is_default(&service.update));
     if workers.is_empty() {
         return None;
     }
-    let after = state_after(facts, command).ok()?;
-    workers.retain(|worker| is_replaced_start_first(&after, worker));
+    notice_for(workers, &state_after(facts, command).ok()?, "update")
+}
+
+/// Like [`notice`], for the rollback that restores `spec`.
+pub(crate) fn rollback_notice(
+    before: &State,
+    after: &State,
+    spec: &DeploymentSpec,
+) -> Option<Warning> {
+    // A user who accepts the overlap in an update accepts it in a rollback.
+    let is_unasked = |service: &ServiceSpec| {
+        is_default(&service.rollback)
+            && (is_default(&service.update) || service.update.order == UpdateOrder::StopFirst)
+    };
+    notice_for(workers(before, spec, is_unasked), after, "rollback")
+}
+
+fn notice_for(mut workers: Vec<&Instance>, after: &State, change: &str) -> Option<Warning> {
+    workers.retain(|worker| is_replaced_start_first(after, worker));
     if workers.is_empty() {
         return None;
     }
     let message = format!(
-        "the old and the new version of {} may run at the same time in this update, so a scheduled \
+        "the old and the new version of {} may run at the same time in this {change}, so a scheduled \
          task may run twice; `order: stop-first` in deploy.update_config and deploy.rollback_config \
          prevents that, with a pause between them, and `order: start-first` accepts it",
         prose::list(workers.iter().map(|worker| &worker.service))
@@ -39,8 +53,17 @@ pub(crate) fn notice(facts: &Facts, command: &ApplyDeployment) -> Option<Warning
     Some(Fault::new(ErrorCode::ValidationFailed, message).marked_as_notice())
 }
 
-fn overlaps_by_default(service: &ServiceSpec) -> bool {
-    service.update.order == UpdateOrder::StartFirst && !service.update.order_explicit
+fn is_default(policy: &UpdatePolicy) -> bool {
+    policy.order == UpdateOrder::StartFirst && !policy.order_explicit
+}
+
+fn workers<'a>(
+    state: &'a State,
+    spec: &DeploymentSpec,
+    is_wanted: impl Fn(&ServiceSpec) -> bool,
+) -> Vec<&'a Instance> {
+    let services = spec.services.values().filter(|service| is_wanted(service));
+    services.filter_map(|service| running_worker(state, spec, service)).collect()
 }
 
 /// Returns the only instance of a service that has no sign of being a server.
@@ -72,12 +95,17 @@ fn is_server(spec: &DeploymentSpec, service: &ServiceSpec, instance: &Instance) 
     has_port || is_database || (has_check && spec.services.values().any(is_used))
 }
 
-/// Returns false also where data in the container makes the scheduler stop it first.
 fn is_replaced_start_first(after: &State, worker: &Instance) -> bool {
     let Some(record) = after.current(&worker.deployment) else { return false };
-    let Some(service) = record.spec.services.get(&worker.service) else { return false };
     let replica = after.replicas.get(&worker.id.replica);
-    replica.is_some_and(|replica| !is_up_to_date(after, replica, worker))
-        && !record.is_stop_first(&worker.service)
-        && after.written_files_of(&worker.deployment, service).is_empty()
+    record.spec.services.contains_key(&worker.service)
+        && replica.is_some_and(|replica| !is_up_to_date(after, replica, worker))
+        && !stops_first(after, record, &worker.service)
+}
+
+/// Returns true also where written files make the scheduler stop a service first by default.
+pub(super) fn stops_first(state: &State, record: &RevisionRecord, name: &ServiceName) -> bool {
+    let has_written_files =
+        |service: &ServiceSpec| !state.written_files_of(&record.spec.name, service).is_empty();
+    record.is_stop_first(name) || record.spec.services.get(name).is_some_and(has_written_files)
 }

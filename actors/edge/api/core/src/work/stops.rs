@@ -50,7 +50,7 @@ impl Impact {
         let mut stops = vec![Stop::of_instances(&self.before, name, Work::None, restarts)];
         let stops_first = |instance: &Instance| {
             let replica = after.replicas.get(&instance.id.replica);
-            record.is_stop_first(&instance.service)
+            super::overlaps::stops_first(after, record, &instance.service)
                 && replica.is_some_and(|replica| !is_up_to_date(after, replica, instance))
         };
         if self.may_affect_visitors(name, stops_first) {

@@ -2,7 +2,7 @@
 
 use crate::world::World;
 use jaco_api_core::{Options, Scenario, plan};
-use jaco_endpoints::view::ReplacementOrder;
+use jaco_endpoints::view::{ReplacementOrder, RollbackRequest};
 use std::sync::Arc;
 
 const BEAT: &str = "beat: {image: 'app:1'}";
@@ -72,4 +72,20 @@ fn a_service_with_a_health_check_is_a_server_if_another_uses_it() {
     assert_eq!(notices(&World::running(checked), checked).len(), 1);
     let used = format!("{checked}, web: {{image: web, depends_on: [api]}}");
     assert_eq!(notices(&World::running(&used), &used), [""; 0]);
+}
+
+#[test]
+fn a_rollback_draws_one_unless_an_order_prevents_or_accepts_the_overlap() {
+    for (deploy, expected) in [
+        ("{}", 1),
+        ("{rollback_config: {order: stop-first}}", 0),
+        ("{update_config: {order: start-first}}", 0),
+    ] {
+        let services = format!("beat: {{image: 'app:1', deploy: {deploy}}}");
+        let mut world = World::running(&services);
+        world.apply(&world.compile(&services.replace("app:1", "app:2")));
+        let mut warnings = world.decide_rollback(&RollbackRequest::default()).warnings;
+        warnings.retain(|warning| warning.message.contains("at the same time in this rollback"));
+        assert_eq!(warnings.len(), expected, "{deploy}");
+    }
 }

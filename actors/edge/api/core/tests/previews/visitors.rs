@@ -5,6 +5,7 @@ use jaco_api_core::visitors::{self, Stop, Work};
 use jaco_api_core::work::Impact;
 use jaco_api_core::{Cancellation, Options, Scenario, plan};
 use jaco_endpoints::view::VisitorsView;
+use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, NodeAction, RestartTarget};
 use jaco_model::entity::Drain;
 use jaco_model::{Millis, WallMs};
@@ -110,6 +111,23 @@ fn a_restart_has_the_sentence_of_an_update() {
         let views = of_command(&mut observed(4), Command::Restart { target, in_place });
         assert_eq!(text(&views), "Visitors of shop.example.com wait about 4 s.", "{in_place}");
     }
+}
+
+#[test]
+fn a_service_that_stops_first_for_its_written_file_has_the_sentence() {
+    let file = fixtures::project_file("users.txt", "one");
+    let mut world = World::new();
+    let mut decision = world.decide(&world.compile(&site(1, 1, 1)), Options::default());
+    decision.command.spec.services.get_mut("web").unwrap().container.files.push(file.clone());
+    world.commit(&decision);
+    let target = RestartTarget::Service { deployment: shop(), service: "web".into() };
+    let restart = Command::Restart { target, in_place: false };
+    assert_eq!(of_command(&mut world, restart.clone()), []);
+
+    let node = world.nodes_of("web")[0].into();
+    let volumes = vec![fixtures::written_file(&shop(), &file)];
+    world.send(Command::Report { node, instances: Vec::new(), volumes }).unwrap();
+    assert_eq!(text(&of_command(&mut world, restart)), NO_FIGURE);
 }
 
 #[test]

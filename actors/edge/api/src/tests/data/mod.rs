@@ -12,4 +12,5 @@ mod restores;
 pub(super) mod standbys;
 mod sync;
 mod unused_backups;
+mod visitors;
 pub(crate) mod volume_backups;
