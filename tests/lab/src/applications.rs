@@ -17,7 +17,7 @@ use anyhow::{Context, Result};
 pub use release::BadRelease;
 pub use rows::{Findings, Rows};
 pub use stock_postgres::StockPostgres;
-pub use user::User;
+pub use user::{User, ledger_load_command};
 
 use crate::hosts::engine_release::EngineRelease;
 use crate::hosts::host::Host;

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::install::reboot::{VisitedSite, hosts_in};
+use jaco_it::install::reboot::{form_cluster, hosts_in, with_ledger};
 use jaco_it::install::site::Site;
 use jaco_lab::ledger::Database;
 use jaco_lab::{ChildGuard, Host, Lab, LabOptions, Laptop, output, until_every};
@@ -68,14 +68,17 @@ fn reboot_under_load(site: &Site<'_>) -> Result<()> {
             Ok(ssh(host, "test -e /root/is-set-up").ok())
         })?;
     }
-    let visited = VisitedSite::open(site, &hosts, address(ENTRY).into())?;
-    let report = site.ok("--request-timeout 60s cluster reboot")?;
-    ensure!(hosts_in(&report, "rebooted")?.len() == hosts.len(), "{report:#}");
+    form_cluster(site, &hosts, address(ENTRY).into())?;
+    with_ledger(site, address(ENTRY).into(), || {
+        let report = site.ok("--request-timeout 60s cluster reboot")?;
+        ensure!(hosts_in(&report, "rebooted")?.len() == hosts.len(), "{report:#}");
+        Ok(())
+    })?;
     for host in &hosts {
         let boots = ssh(host, "cat /root/boots")?;
         ensure!(boots.lines().count() == 2, "{host} has had these boots:\n{boots}");
     }
-    visited.check()
+    Ok(())
 }
 
 fn address(number: u8) -> Ipv4Addr {

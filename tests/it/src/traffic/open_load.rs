@@ -4,7 +4,7 @@
 
 use std::fmt;
 use std::io::{BufRead, BufReader, Write};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -63,7 +63,15 @@ impl OpenLoad {
         user: &User,
         work: impl FnOnce(&mut OpenLoad) -> Result<T>,
     ) -> Result<(Traffic, T)> {
-        let mut load = OpenLoad::start(user)?;
+        OpenLoad::of_command(user.load_command(), work)
+    }
+
+    /// Like [`OpenLoad::during`], with the command that sends the load.
+    pub fn of_command<T>(
+        command: Command,
+        work: impl FnOnce(&mut OpenLoad) -> Result<T>,
+    ) -> Result<(Traffic, T)> {
+        let mut load = OpenLoad::start(command)?;
         load.await_steady().context("before the work")?;
         let began = now();
         let worked = work(&mut load)?;
@@ -73,8 +81,7 @@ impl OpenLoad {
         Ok((traffic, worked))
     }
 
-    fn start(user: &User) -> Result<OpenLoad> {
-        let mut command = user.load_command();
+    fn start(mut command: Command) -> Result<OpenLoad> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = ChildGuard(command.spawn().context("cannot start the load")?);
         let output = BufReader::new(process.stdout.take().context("no stdout")?);

@@ -4,11 +4,10 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::install::reboot::{VisitedSite, hosts_in};
+use jaco_it::install::reboot::{form_cluster, hosts_in, primary, with_django};
 use jaco_it::install::site::{Site, script, shell};
 use jaco_it::traffic::entry;
 use jaco_it::{Run, list, pause, repeat_during};
-use jaco_lab::ledger::Database;
 use jaco_lab::{Host, Lab, LabOptions};
 use serde_json::{Value, json};
 
@@ -19,18 +18,17 @@ const INHIBITOR: &str = "/run/systemd/inhibit-reboot";
 fn three_hosts_reboot_without_a_failed_request_and_a_repeat_finishes_a_failure() -> Result<()> {
     let lab = Lab::up(LabOptions::new("reboot-all", 4))?;
     let site = Site::of(&lab)?;
-    Database::Postgres.import(&lab)?;
     // Until its first power cycle, a host has the machine's boot id, as the servers do.
     site.laptop.host().power_off()?;
     site.laptop.host().power_on()?;
     let run = || {
         let names = Vec::from_iter(site.servers.iter().map(|host| host.name().to_owned()));
-        let visited = VisitedSite::open(&site, &names, entry::address(&lab))?;
-        refusals_change_nothing(&site)?;
-        a_repeat_finishes_a_failed_run(&site, &visited.primary()?)?;
-        visited.check()?;
-        only_the_host_with_updates_is_taken(&site)?;
-        visited.check()
+        form_cluster(&site, &names, entry::address(&lab))?;
+        with_django(&site, &lab, || {
+            refusals_change_nothing(&site)?;
+            a_repeat_finishes_a_failed_run(&site, &primary(&site)?)?;
+            only_the_host_with_updates_is_taken(&site)
+        })
     };
     run().with_context(|| site.logs())?;
     lab.down()
@@ -102,7 +100,7 @@ fn a_repeat_finishes_a_failed_run(site: &Site<'_>, primary: &str) -> Result<()> 
     ensure!(booted == ["node-1", "node-2", "node-3"], "{booted:?}");
 
     let rows = list(&first["nodes"])?.iter().chain(list(&second["nodes"])?);
-    let n_switchovers = rows.filter(|row| row["switched"] == json!(["bank/db"])).count();
+    let n_switchovers = rows.filter(|row| row["switched"] == json!(["site/@project"])).count();
     ensure!(n_switchovers == 1, "{first:#}\n{second:#}");
     Ok(())
 }

@@ -1,8 +1,9 @@
 """`application_user.py PRODUCT HOST:PORT PASSWORD VERB` is the user `ann` of a site.
 
 PRODUCT is `wordpress`, `gitea`, `mediawiki`, `django`, or `pictures` or `notes` for the image
-`uploads`. The variable SITE_DOMAIN is the header `Host` of the requests. Each write has a number,
-from which its kind and its content follow. The verbs are:
+`uploads`. `ledger` is `ledger_site.py`, and has only the verb `load`. The variable SITE_DOMAIN is
+the header `Host` of the requests. Each write has a number, from which its kind and its content
+follow. The verbs are:
 
 - `ping` succeeds if the application answers and reaches its database.
 - `prepare` creates what the writes need.
@@ -197,6 +198,18 @@ class Django:
             yield number, partial(check_upload_with_caption, number, text, url)
 
 
+class Ledger:
+    """The lightest site for a load. It receives an upload whole, but stores only its row."""
+
+    PAGE = SLOW_PAGE = "/"
+
+    def write(self, number: int) -> None:
+        upload(f"/{number}", "file", number)
+
+    def add_row(self, number: int) -> None:
+        post(f"/{number}")
+
+
 class MediaWiki:
     """Each write is an anonymous upload through the API."""
 
@@ -382,7 +395,7 @@ def write_steadily(write: Callable[[int], None], interval_s: float) -> None:
         number += 1
 
 
-def send_load(site: WordPress | Django) -> None:
+def send_load(site: WordPress | Django | Ledger) -> None:
     """Each request has a thread and a connection, so none waits for another."""
     senders: dict[str, Callable[[int], object]] = {
         "read": lambda _: request("GET", site.PAGE),
@@ -458,5 +471,8 @@ def main(directory: str) -> None:
         sys.exit(f"{PRODUCT} has no verb {VERB}")
 
 
-with tempfile.TemporaryDirectory() as scratch:
-    main(scratch)
+if (PRODUCT, VERB) == ("ledger", "load"):
+    send_load(Ledger())
+else:
+    with tempfile.TemporaryDirectory() as scratch:
+        main(scratch)

@@ -124,9 +124,20 @@ impl User {
         let (product, port) = self.product_and_port();
         let port = if self.domain.is_some() { 80 } else { port };
         let server = SocketAddr::new(self.address, port).to_string();
-        let mut python = self.host.command(PYTHON);
-        python.arg(source("application_user.py")).args([product, &server, &self.password, verb]);
-        python.env("SITE_DOMAIN", self.domain.unwrap_or(&server));
-        python
+        let domain = self.domain.unwrap_or(&server);
+        script(&self.host, domain, [product, &server, &self.password, verb])
     }
+}
+
+/// Like [`User::load_command`], for the ledger's site behind a route without TLS.
+#[must_use]
+pub fn ledger_load_command(host: &Host, address: IpAddr, domain: &str) -> Command {
+    let server = SocketAddr::new(address, 80).to_string();
+    script(host, domain, ["ledger", &server, "", "load"])
+}
+
+fn script(host: &Host, domain: &str, arguments: [&str; 4]) -> Command {
+    let mut python = host.command(PYTHON);
+    python.arg(source("application_user.py")).args(arguments).env("SITE_DOMAIN", domain);
+    python
 }

@@ -1,5 +1,7 @@
 """`ledger_site.py HOST [DIRECTORY]` serves `POST /NUMBER` on port 8000, and commits that entry.
 
+`GET /` only queries the database.
+
 With a directory, every 50th entry has an upload there, which is stored before its row.
 
 Like most applications, it has a pool of connections and sets no timeout. It replaces a connection
@@ -11,6 +13,7 @@ import os
 import random
 import subprocess
 import sys
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from queue import SimpleQueue
@@ -36,6 +39,10 @@ def answers(session: Session, statement: str, expected: int) -> bool:
     return bool(session.stdout.readline() == f"{expected}\n".encode())
 
 
+def is_alive(session: Session) -> bool:
+    return answers(session, "SELECT 1", 1)
+
+
 def close(session: Session) -> None:
     with session:
         session.kill()
@@ -43,7 +50,7 @@ def close(session: Session) -> None:
 
 def take_session() -> Session:
     session = POOL.get()
-    if session and "TESTS_CONNECTIONS" in os.environ and not answers(session, "SELECT 1", 1):
+    if session and "TESTS_CONNECTIONS" in os.environ and not is_alive(session):
         close(session)
         return connect()
     return session or connect()
@@ -64,8 +71,12 @@ def upload(path: Path) -> None:
 def commit(number: int) -> bool:
     if sys.argv[2:] and number % UPLOAD_EVERY == 0:
         upload(Path(sys.argv[2], str(number)))
+    return with_session(lambda session: insert(session, number))
+
+
+def with_session(work: Callable[[Session], bool]) -> bool:
     session = take_session()
-    if insert(session, number):
+    if work(session):
         POOL.put(session)
         return True
     close(session)
@@ -76,12 +87,24 @@ def commit(number: int) -> bool:
 class Site(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
+    def do_GET(self) -> None:
+        self.respond(with_session(is_alive))
+
     def do_POST(self) -> None:
-        self.send_response_only(200 if commit(int(self.path[1:])) else 500)
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.respond(commit(int(self.path[1:])))
+
+    def respond(self, has_succeeded: bool) -> None:
+        self.send_response_only(200 if has_succeeded else 500)
         self.send_header("Content-Length", "0")
         self.end_headers()
 
 
+class Server(ThreadingHTTPServer):
+    # The requests of a request hold arrive at once.
+    request_queue_size = 1024
+
+
 for _ in range(POOL_SIZE):
     POOL.put(None)
-ThreadingHTTPServer(("", 8000), Site).serve_forever()
+Server(("", 8000), Site).serve_forever()
