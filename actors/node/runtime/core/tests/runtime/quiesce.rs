@@ -62,10 +62,10 @@ impl Site {
 fn the_stop_signal_follows_a_hold_and_the_report_within_a_bound() {
     let answers = [
         ("run 0", 100),
-        ("fail recent-request 9999", 2_400),
-        ("fail silent-node 9999", 2_400),
-        ("fail slow-request 9999", 5_100),
-        ("fail slow-request 9999; fail recent-request 9999; fail propose 9999", 7_800),
+        ("fail recent-request 9999", 5_200),
+        ("fail silent-node 9999", 5_200),
+        ("fail slow-request 9999", 10_100),
+        ("fail slow-request 9999; fail recent-request 9999; fail propose 9999", 10_600),
     ];
     for stop in ["retire shop-web-0.g1", "restart shop-web-0"] {
         for (answer, bound) in answers {
@@ -78,6 +78,14 @@ fn the_stop_signal_follows_a_hold_and_the_report_within_a_bound() {
             assert!(site.times_of("count connections").is_empty(), "{lines:#?}");
         }
     }
+}
+
+#[test]
+fn a_stop_without_patience_waits_for_a_slow_request_while_it_holds() {
+    let mut site = Site::with("volume=pg drain=30");
+    site.run("fail slow-request 100; hold reserve stop shop-web-0; hold stop; run 9");
+    assert_eq!(site.holds().len(), 101, "{:#?}", site.script.world.lines);
+    assert!(site.holds().last().is_some_and(|last| *last < site.signal()));
 }
 
 #[test]
@@ -125,7 +133,7 @@ fn a_backup_that_is_called_off_releases_the_requests_and_stops_nothing() {
 #[test]
 fn a_pause_begins_after_the_quiesce() {
     let mut site = Site::with("volume=pg drain=5");
-    site.run("fail slow-request 9999; restart shop-web-0; hold reserve pause shop-web-0; run 9");
+    site.run("fail slow-request 9999; restart shop-web-0; hold reserve pause shop-web-0; run 15");
     assert!(site.times_of("hold: Reserved")[0] > site.signal());
 }
 

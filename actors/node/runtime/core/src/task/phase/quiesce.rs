@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | `Idle` | | a planned stop is due → `Counting`, or without patience `Holding` |
 //! | `Counting` | forward and count | no request is slow, or no patience is left → `Holding` |
-//! | `Holding` | hold and count | a request is slow, with patience left → `Counting`; none is recent, or [`HOLDING_MAX`] → `Withdrawing` |
+//! | `Holding` | hold and count | a request is slow, with patience left → `Counting`; none runs, or its time is over → `Withdrawing` |
 //! | `Withdrawing` | hold | the state shows the report → `AwaitingFirewalls` or `Idle` |
 //! | `AwaitingFirewalls` | hold by the state | [`FIREWALL_WAIT`] → `Idle` |
 //!
@@ -23,7 +23,7 @@ use crate::{Effect, QuiesceAnswers};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::ServiceName;
 use jaco_model::entity::NodeStatus;
-use jaco_model::request_hold::{MAX_HOLD, Quiesce, SLOW_AFTER};
+use jaco_model::request_hold::{MAX_HOLD, Quiesce, RunningRequests, SLOW_AFTER};
 use jaco_queries::delays_connections;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,9 +33,10 @@ const COUNTING_INTERVAL: Duration = Duration::from_millis(250);
 const HOLDING_INTERVAL: Duration = Duration::from_millis(20);
 const WITHDRAWING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The longest wait for silent nodes, and for the requests that began before the hold. The margin lets
-/// a request that began just before the first call arrived be counted as slow.
-const HOLDING_MAX: Duration = SLOW_AFTER.saturating_add(Duration::from_millis(250));
+/// The bounds of the time for which visitors wait for running requests and silent nodes; between them it
+/// is `drain_timeout`. The lower one lets a request that began just before the first call turn slow.
+const HOLDING_MIN: Duration = SLOW_AFTER.saturating_add(Duration::from_millis(250));
+const HOLDING_MAX: Duration = Duration::from_secs(5);
 
 /// The longest wait of the stop signal for the report, because a stop needs no leader.
 const REPORT_WAIT: Duration = Duration::from_millis(500);
@@ -66,7 +67,7 @@ enum Stage {
     },
     Holding {
         began: Mono,
-        since: Mono,
+        until: Mono,
     },
     /// The stop has begun, and the state still shows the instance as ready.
     Withdrawing {
@@ -104,7 +105,7 @@ impl Quiescence {
             (Stage::Withdrawing { since }, _) if !is_ready && now < since.plus(MAX_HOLD) => {
                 self.stage
             }
-            (_, Some(patience)) => self.await_requests(patience, answers, now),
+            (_, Some(patience)) => self.await_requests(patience, answers, assignment, now),
             (_, None) => Stage::Idle,
         };
         self.call_if_due(affected, assignment, cx);
@@ -147,7 +148,7 @@ impl Quiescence {
         let wait_ends = match self.stage {
             Stage::Idle => None,
             Stage::Counting { patient_until, .. } => Some(patient_until),
-            Stage::Holding { since, .. } => Some(since.plus(HOLDING_MAX)),
+            Stage::Holding { until, .. } => Some(until),
             Stage::Withdrawing { since } => Some(since.plus(REPORT_WAIT)),
             Stage::AwaitingFirewalls { until } => Some(until),
         };
@@ -159,6 +160,7 @@ impl Quiescence {
         &self,
         patience: Duration,
         answers: Option<QuiesceAnswers>,
+        assignment: &Assignment,
         now: Mono,
     ) -> Stage {
         let began = match self.stage {
@@ -168,16 +170,18 @@ impl Quiescence {
         let patient_until = began.plus(patience);
         let is_patient = now < patient_until;
         let has_slow = answers.is_some_and(|answers| answers.running.n_slow > 0);
-        let is_quiet =
-            answers.is_some_and(|answers| answers.is_complete && answers.running.n_recent == 0);
+        let is_quiet = answers.is_some_and(|answers| {
+            answers.is_complete && answers.running == RunningRequests::default()
+        });
+        let holding_time = assignment.service().drain_timeout.std().clamp(HOLDING_MIN, HOLDING_MAX);
         match self.stage {
             _ if is_patient && has_slow => Stage::Counting { began, patient_until },
-            Stage::Holding { since, .. } if is_quiet || now >= since.plus(HOLDING_MAX) => {
+            Stage::Holding { until, .. } if is_quiet || now >= until => {
                 Stage::Withdrawing { since: now }
             }
             Stage::Holding { .. } => self.stage,
             _ if is_patient && answers.is_none() => Stage::Counting { began, patient_until },
-            _ => Stage::Holding { began, since: now },
+            _ => Stage::Holding { began, until: now.plus(holding_time) },
         }
     }
 
