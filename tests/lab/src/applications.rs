@@ -95,7 +95,7 @@ impl Application {
     #[must_use]
     pub fn has_postgres(self) -> bool {
         let images = self.images();
-        images.contains(&Image::POSTGRES) || images.contains(&Image::STOCK_POSTGRES_15)
+        images.contains(&Image::POSTGRES) || images.contains(&Image::STOCK_POSTGRES_13)
     }
 
     #[must_use]
@@ -127,7 +127,7 @@ impl Application {
             }
             Application::Django => &[Image::DJANGO, Image::POSTGRES],
             Application::DjangoWithPgBouncer => {
-                &[Image::DJANGO, Image::STOCK_POSTGRES_15, Image::PGBOUNCER]
+                &[Image::DJANGO, Image::STOCK_POSTGRES_13, Image::PGBOUNCER]
             }
         }
     }

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 const INHIBITOR: &str = "/run/systemd/inhibit-reboot";
 
 #[test]
+#[ignore = "needs micromamba"]
 fn three_hosts_reboot_without_a_failed_request_and_a_repeat_finishes_a_failure() -> Result<()> {
     let lab = Lab::up(LabOptions::new("reboot-all", 4))?;
     let site = Site::of(&lab)?;

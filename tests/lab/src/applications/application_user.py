@@ -66,7 +66,9 @@ def request(method: str, path: str, body: bytes = b"", kind: str = "application/
     try:
         connection.connect()
         connection.sock.settimeout(reply_timeouts_s.get(VERB, REPLY_TIMEOUT_S))
-        login = {} if VERB == "ping" else {"Authorization": LOGIN}
+        # The readers of a load are visitors, who have no password for the server to hash.
+        is_anonymous = VERB == "ping" or (VERB == "load" and method == "GET")
+        login = {} if is_anonymous else {"Authorization": LOGIN}
         connection.request(method, path, body, {"Host": DOMAIN, "Content-Type": kind, **login})
         response = connection.getresponse()
         content = response.read()

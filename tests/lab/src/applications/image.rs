@@ -47,14 +47,17 @@ impl Image {
     pub(super) const DJANGO: Image = Image::new("django", "gallery:1");
     pub(super) const PGBOUNCER: Image = Image::new("pgbouncer", "edoburu/pgbouncer:1.18.0");
     /// Unlike [`Image::POSTGRES`], it has the programs for an upgrade.
-    pub(super) const STOCK_POSTGRES_15: Image =
-        Image::new(STOCK_POSTGRES, StockPostgres::Debian15.tag());
+    pub(super) const STOCK_POSTGRES_13: Image =
+        Image::stock_postgres(StockPostgres::V13.tag(), &["postgresql=13"]);
 
     const fn new(recipe: &'static str, tag: &'static str) -> Image {
         Image { recipe, tag, servers: &[] }
     }
 
-    pub(super) fn stock_postgres(tag: &'static str, servers: &'static [&'static str]) -> Image {
+    pub(super) const fn stock_postgres(
+        tag: &'static str,
+        servers: &'static [&'static str],
+    ) -> Image {
         Image { recipe: STOCK_POSTGRES, tag, servers }
     }
 

@@ -22,7 +22,7 @@ use crate::pause::{pause, unix_ms};
 use crate::traffic::open_load::{OpenLoad, Traffic};
 
 /// The version of PostgreSQL in Django's compose file, and the one that it is upgraded to.
-const OLD_POSTGRES: StockPostgres = StockPostgres::Debian15;
+const OLD_POSTGRES: StockPostgres = StockPostgres::V13;
 const NEW_POSTGRES: StockPostgres = StockPostgres::V18;
 
 /// A row that fills a database has 1 kB, of which a quarter does not compress.

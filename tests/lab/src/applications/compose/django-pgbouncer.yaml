@@ -37,7 +37,7 @@ services:
       AUTH_TYPE: scram-sha-256
 
   db:
-    image: postgres:15-bookworm
+    image: postgres:13
     restart: always
     environment: *environment
     healthcheck:
