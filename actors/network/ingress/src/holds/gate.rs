@@ -13,6 +13,10 @@ use tokio::sync::{Notify, Semaphore};
 /// SYNs, and so keeps the others back until the server has caught up.
 const TURNS: usize = 8;
 
+/// The requests that count as part of the burst after a hold, for each released one. Further requests
+/// queue up behind the released ones, and this covers them for a service at two thirds of its capacity.
+const BURST_FACTOR: usize = 3;
+
 /// The state of one service, shared by all workers.
 #[derive(Debug)]
 pub(crate) struct Gate {
@@ -23,6 +27,8 @@ pub(crate) struct Gate {
     pub(super) turns: Arc<Semaphore>,
     /// The weight of the clients that wait.
     pub(super) taken_places: AtomicUsize,
+    /// The requests that are left of the burst after a hold.
+    burst: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
@@ -70,6 +76,7 @@ impl Default for Gate {
             shortened: Notify::new(),
             turns: Arc::new(Semaphore::new(TURNS)),
             taken_places: AtomicUsize::new(0),
+            burst: AtomicUsize::new(0),
         }
     }
 }
@@ -87,6 +94,14 @@ impl Gate {
             None => state.starts.push(Some(now)),
         }
         Some(RunningRequest { gate: self.clone(), index })
+    }
+
+    /// Counts a request towards the burst after a hold. Returns false once that is over.
+    ///
+    /// The connections of a burst are not kept. A server with a process for each connection, such as Apache
+    /// with mod_php, would leave its few processes waiting on idle ones, and the rest in its backlog.
+    pub(crate) fn joins_burst(&self) -> bool {
+        self.burst.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 
     pub(crate) fn is_held(&self, now: Mono) -> bool {
@@ -143,6 +158,9 @@ impl Gate {
 
     pub(super) fn record_exit(&self, weight: usize, outcome: Outcome, waited: Duration) {
         self.taken_places.fetch_sub(weight, Relaxed);
+        if !matches!(outcome, Outcome::ClientLeft) {
+            self.burst.fetch_add(BURST_FACTOR, Relaxed);
+        }
         let mut state = self.lock();
         state.counts.waiting -= 1;
         state.counts.waited += waited;

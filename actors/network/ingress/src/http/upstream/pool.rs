@@ -61,11 +61,13 @@ pub(crate) struct PoolHandle {
     key: UpstreamKey,
     /// Idle timeout of the returned connection.
     max_idle: Duration,
+    /// The connection is closed instead.
+    closes: bool,
 }
 
 impl PoolHandle {
-    pub(crate) fn new(pool: Rc<Pool>, key: UpstreamKey) -> PoolHandle {
-        PoolHandle { pool, key, max_idle: IDLE_TIMEOUT }
+    pub(crate) fn new(pool: Rc<Pool>, key: UpstreamKey, closes: bool) -> PoolHandle {
+        PoolHandle { pool, key, max_idle: IDLE_TIMEOUT, closes }
     }
 
     /// Applies the timeout from the upstream's `Keep-Alive` header.
@@ -76,8 +78,10 @@ impl PoolHandle {
 
     /// Returns a connection whose request and response are both complete.
     pub(crate) fn release(self, connection: UpstreamConnection) {
-        let PoolHandle { pool, key, max_idle } = self;
-        pool.put(key, Idle { connection, since: pool.clock.mono(), max_idle });
+        let PoolHandle { pool, key, max_idle, closes } = self;
+        if !closes {
+            pool.put(key, Idle { connection, since: pool.clock.mono(), max_idle });
+        }
     }
 
     /// Returns the worker's scratch buffers.

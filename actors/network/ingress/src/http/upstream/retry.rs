@@ -306,7 +306,7 @@ async fn attempt(
                 upload: ctx.upload,
                 response_timeout: ctx.options.timeouts.response.std(),
                 continue_timeout: ctx.continue_timeout,
-                pool: PoolHandle::new(pool.clone(), key.clone()),
+                pool: PoolHandle::new(pool.clone(), key.clone(), ctx.upstreams.gate.joins_burst()),
             };
             let tried = http1::send_request(pooled.connection, outgoing).await;
             (tried.map(|reply| (reply, None)), pooled.is_reused)

@@ -13,8 +13,8 @@ use hyper::Request;
 use jaco_ingress_core::{Service, Table};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::sleep;
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
@@ -95,6 +95,38 @@ fn released_requests_wait_for_a_replica_at_its_limit() {
         for stream in &mut held {
             let response = read_all(stream).await;
             assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        }
+    });
+}
+
+/// Serves one connection at a time, and stays with it while it is idle, as a process of Apache does.
+async fn serve_in_turn(listener: TcpListener) {
+    loop {
+        let (stream, _) = listener.accept().await.unwrap();
+        let mut lines = BufReader::new(stream).lines();
+        while let Ok(Some(line)) = lines.next_line().await {
+            if line.is_empty() {
+                let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+                lines.get_mut().write_all(answer).await.unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn an_idle_connection_does_not_keep_a_server_from_the_other_released_requests() {
+    virtual_time::run(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        tokio::spawn(serve_in_turn(listener));
+        let proxy = proxy_with(without_database(port));
+        let mut held = Vec::new();
+        for _ in 0..5 {
+            held.push(send_held(&proxy, GET).await);
+        }
+        proxy.serve(serving(port));
+        for stream in &mut held {
+            expect_status(stream, 200).await;
         }
     });
 }
