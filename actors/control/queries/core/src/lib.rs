@@ -75,8 +75,8 @@ pub use traffic::entry_plan::{
 pub use traffic::freed_ports::freed_ports;
 pub use traffic::maintenance::{maintenance_notice, maintenance_warnings};
 pub use traffic::planned_stops::{
-    affected_services, awaited_services, delays_connections, is_away, services_to_quiesce,
-    takes_requests,
+    HOLDING_MAX, affected_services, awaited_services, delays_connections,
+    instance_awaiting_requests, is_away, services_to_quiesce, takes_requests,
 };
 pub use traffic::preference::{Preference, preference_of};
 pub use traffic::reachability::{ReachProbe, reach_proof};

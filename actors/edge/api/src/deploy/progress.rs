@@ -3,9 +3,10 @@
 use crate::deploy::replicas::assess_for_users;
 use crate::server::context::Api;
 use jaco_endpoints::view::{Exemption, ServiceProgress, WaitFor};
-use jaco_model::entity::{InstanceState, RolloutState};
+use jaco_model::entity::{Desired, InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{Fault, Millis, ServiceName};
+use jaco_queries::instance_awaiting_requests;
 use jaco_reports::{Goal, awaited_route_port, waiver_of};
 use jaco_state::{Assessment, State, Verdict, host_of, wanted_count};
 use jaco_why::crash_loop_fault;
@@ -42,7 +43,9 @@ pub(crate) fn service_progress(
         let mut is_replacing = false;
         let mut count = |replica: &Assessment<'_>| {
             let next = awaited_replacement(state, replica);
-            is_replacing |= next.is_some();
+            let serving = instance_awaiting_requests(state, &replica.replica.id);
+            is_replacing |=
+                next.is_some() || serving.is_some_and(|old| old.desired == Desired::Stop);
             let what = next.map_or_else(
                 || activity(api, state, replica),
                 |next| Activity::explained("to be replaced", next),
@@ -50,7 +53,9 @@ pub(crate) fn service_progress(
             *doing.entry(what).or_default() += 1;
         };
         for replica in replicas {
-            if waiver.is_some() && replica.is_done() && !replica.state.has_ended() {
+            let is_busy = (waiver.is_some() && !replica.state.has_ended())
+                || instance_awaiting_requests(state, &replica.replica.id).is_some();
+            if replica.is_done() && is_busy {
                 count(&replica);
             }
             match replica.verdict {
@@ -124,6 +129,12 @@ fn awaited_replacement<'a>(state: &State, assessed: &'a Assessment<'_>) -> Optio
 
 /// Describes the newest instance of a replica that is not done, or the wait for one.
 fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> Activity {
+    if assessed.obstacle().is_none()
+        && let Some(serving) = instance_awaiting_requests(state, &assessed.replica.id)
+    {
+        let host = host_of(state, &serving.node);
+        return Activity::plain(format!("to stop on {host} once running requests have ended"));
+    }
     let is_stopped = state.is_stopped(&assessed.replica.deployment, &assessed.replica.service);
     let shown = match assessed.instance {
         None if is_stopped => return Activity::plain("stopped".to_owned()),

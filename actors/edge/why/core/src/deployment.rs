@@ -7,7 +7,8 @@ use crate::crashes::{self, crash_loop};
 use crate::health::{add_deployment_problems, deployment_health};
 use crate::replica::{broken_by, in_progress, is_failing, stopped};
 use crate::{
-    backup, failing_route, follow, job, maintenance, route, route_port, surroundings, unclean_boot,
+    backup, failing_route, follow, job, maintenance, planned_stop, route, route_port, surroundings,
+    unclean_boot,
 };
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
@@ -151,6 +152,10 @@ fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) 
         first.and_then(|assessed| job::settled(cx, assessed.replica, &assessed.verdict))
     {
         return link;
+    }
+    let mut instances = replicas.iter().filter_map(|assessed| assessed.instance);
+    if let Some(link) = instances.find_map(|own| planned_stop::awaited_requests(cx.state, own)) {
+        return Err(link);
     }
     let port = route_port::awaited(cx, &(name.clone(), service.name.clone()));
     let port = port.map(|awaited| format!("; {awaited}")).unwrap_or_default();

@@ -43,6 +43,7 @@ mod name;
 mod name_target;
 mod node;
 mod path;
+mod planned_stop;
 mod replica;
 mod rollout;
 mod route;

@@ -14,13 +14,14 @@ use crate::fixes::{fix_for, fix_of};
 use crate::path::engine_link;
 use crate::subject::Slot;
 use crate::{
-    backup, data_move, failing_route, job, route_port, standby, surroundings, unclean_boot,
+    backup, data_move, failing_route, job, planned_stop, route_port, standby, surroundings,
+    unclean_boot,
 };
 use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState, Replica};
 use jaco_model::new_code::{BACKUP_WAIT_MAX, DeployBackup};
 use jaco_model::prose::list;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
-use jaco_queries::{is_delayed_by_node, takes_requests};
+use jaco_queries::is_delayed_by_node;
 use jaco_state::{RecentCrashes, State, Verdict, assess, assess_instance};
 use jaco_views::{SubjectKind, WhyView};
 use std::collections::BTreeMap;
@@ -338,6 +339,11 @@ fn current_stage(
     let replica = &instance.id.replica;
     let waits = |code: &str, detail: String| in_progress(code, detail, &instance.deployment);
     let state = status.state.as_str();
+    if verdict.obstacle().is_none()
+        && let Some(link) = planned_stop::awaited_requests(cx.state, instance)
+    {
+        return Some((Stage::Start, link));
+    }
     Some(match verdict {
         Verdict::Serving | Verdict::Finished | Verdict::Stopped(_) => return None,
         Verdict::Stuck(fault) | Verdict::Failed(fault) => {
@@ -362,7 +368,7 @@ fn current_stage(
         }
         Verdict::Progressing(None) => match status.state {
             _ if instance.desired == Desired::Stop => {
-                (Stage::Start, waits(state, stop_wait(cx, instance)))
+                (Stage::Start, waits(state, "it is being stopped".to_owned()))
             }
             _ if status.state.has_process() && cx.state.job_of(instance).is_some() => {
                 (Stage::Start, waits(state, "the job has not ended".to_owned()))
@@ -380,14 +386,6 @@ fn current_stage(
             }
         },
     })
-}
-
-/// Describes the stop of a retired instance. The last one that serves waits for slow requests.
-fn stop_wait(cx: Context<'_>, instance: &Instance) -> String {
-    if !takes_requests(cx.state, instance) {
-        return "it is being stopped".to_owned();
-    }
-    "it is being stopped, and serves while slow requests run, for up to `drain_timeout`".to_owned()
 }
 
 /// Adds to the reason of new code that waits the hosts which have yet to store their backups.

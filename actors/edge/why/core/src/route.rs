@@ -1,6 +1,7 @@
 //! `jaco why route`: explains how the ingress handles a request for a host and path.
 //!
-//! entry → dns → listener of each node → route → replicas → upstreams of each node → certificate.
+//! entry → dns → listener of each node → route → request hold → replicas → upstreams of each node →
+//! certificate.
 
 use crate::cert;
 use crate::chain::{BrokenLink, Chain, Link, broken};
@@ -10,6 +11,7 @@ use crate::fixes::fix_for;
 use crate::health;
 use crate::ingress::{dns_link, listener_links};
 use crate::maintenance;
+use crate::planned_stop;
 use crate::problems::service_problems;
 use crate::replica::stopped;
 use crate::route_port;
@@ -49,6 +51,9 @@ pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
     let of_maintenance = maintenance::links(&mut chain, std::slice::from_ref(route));
     match &route.target {
         Some(target) => {
+            if !route.is_in_maintenance() {
+                planned_stop::hold_link(cx.state, &mut chain, spec, &target.service);
+            }
             let service = (&spec.name, &target.service);
             let ready = replicas(cx, &mut chain, "replicas", service);
             upstream_links(cx, &mut chain, service, ready);

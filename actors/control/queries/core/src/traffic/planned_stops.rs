@@ -23,10 +23,14 @@ use jaco_model::entity::{
 };
 use jaco_model::request_hold::MAX_HOLD;
 use jaco_model::spec::{DeploymentSpec, NetworkMode, PortMode, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId, ServiceName, level};
 use jaco_state::{DataGroup, RestoreLock, State, shown_state};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest time for which a stop holds new requests and waits for the running ones.
+pub const HOLDING_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the services that are away, and for which requests to `service` are held.
 pub fn awaited_services(
@@ -74,6 +78,18 @@ pub fn takes_requests(state: &State, instance: &Instance) -> bool {
         Desired::Run => instance.status.state.is_ready(),
         Desired::Stop => shown_state(state, instance).is_ready() && needs_quiesce(state, instance),
     }
+}
+
+/// Returns the instance of a slot that is retired or due to restart in place, and still serves because
+/// its stop waits for running requests.
+pub fn instance_awaiting_requests<'a>(
+    state: &'a State,
+    replica: &ReplicaId,
+) -> Option<&'a Instance> {
+    state.instances_of(replica).map(Arc::as_ref).find(|own| {
+        let is_due = own.desired == Desired::Stop || own.status.in_place_done < own.in_place;
+        is_due && shown_state(state, own).is_ready() && needs_quiesce(state, own)
+    })
 }
 
 /// Returns true for a database that is away, and whose clients should wait instead of being refused: one

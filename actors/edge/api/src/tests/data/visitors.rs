@@ -1,11 +1,16 @@
-//! The effect on visitors in the responses to a move, a restore and a backup.
+//! The effect on visitors in the responses to a move, a restore and a backup, and in the progress of a
+//! stop.
 
 use super::moves::{GB, begin, of_db, set_room, set_size};
 use super::volume_backups::{cluster, group, start, stock};
 use crate::tests::Server;
 use crate::tests::jobs::runs;
-use jaco_endpoints::view::{RestoreRequest, VisitorsView};
-use jaco_endpoints::{BackUpVolumes, PlanMove, PlanRestore};
+use jaco_endpoints::view::{Progress, RestartRequest, RestoreRequest, VisitorsView};
+use jaco_endpoints::{BackUpVolumes, PlanMove, PlanRestore, Restart, Wait, WaitQuery};
+use jaco_fixtures as fixtures;
+use jaco_model::command::Step;
+use jaco_model::level;
+use std::sync::Arc;
 
 /// Returns a shop whose routed service needs the database, which runs on `a`.
 async fn site(capture: &str) -> Server {
@@ -64,5 +69,28 @@ async fn only_a_backup_that_stops_the_database_names_the_visitors() {
         let request = BackUpVolumes { name: "shop".into(), body: group("db") };
         let operation = server.call(request).await.unwrap();
         assert_eq!(addresses(&operation.visitors), expected, "{capture}");
+    }
+}
+
+#[actix_web::test]
+async fn the_progress_of_a_restart_names_the_wait_for_requests() {
+    for in_place in [false, true] {
+        let server = site("stop").await;
+        server.daemon.change(|state| {
+            Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = level::NEWEST;
+        });
+        let body = RestartRequest { target: "shop/db".into(), in_place };
+        server.call(Restart { body }).await.unwrap();
+        if !in_place {
+            let retire = Step::Retire { instance: "shop-db-0.g1".parse().unwrap() };
+            let successor = fixtures::place("shop-db-0", 2, "a", 1);
+            server.daemon.commit(fixtures::schedule(vec![retire, successor])).unwrap();
+        }
+        let wait = Wait { name: "shop".into(), query: WaitQuery::default() };
+        let first = server.lines(wait).await.next().await;
+        let Some(Progress::Step { services, .. }) = first else { panic!("{first:?}") };
+        let db = services.iter().find(|service| service.name == "db").unwrap();
+        assert_eq!(db.doing, ["1 to stop on a once running requests have ended"], "{in_place}");
+        assert_eq!(db.is_replacing(), !in_place);
     }
 }

@@ -14,6 +14,7 @@ mod fake_facts;
 mod follows;
 mod ingress;
 mod jobs;
+mod planned_stops;
 mod ports;
 mod problems;
 mod standbys;

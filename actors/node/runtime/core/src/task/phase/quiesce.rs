@@ -24,7 +24,7 @@ use jaco_kit_core::{Mono, OpId};
 use jaco_model::ServiceName;
 use jaco_model::entity::NodeStatus;
 use jaco_model::request_hold::{MAX_HOLD, Quiesce, RunningRequests, SLOW_AFTER};
-use jaco_queries::delays_connections;
+use jaco_queries::{HOLDING_MAX, delays_connections};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -33,10 +33,9 @@ const COUNTING_INTERVAL: Duration = Duration::from_millis(250);
 const HOLDING_INTERVAL: Duration = Duration::from_millis(20);
 const WITHDRAWING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The bounds of the time for which visitors wait for running requests and silent nodes; between them it
-/// is `drain_timeout`. The lower one lets a request that began just before the first call turn slow.
+/// Visitors wait for running requests and silent nodes for `drain_timeout`, between this bound and
+/// [`HOLDING_MAX`]. It lets a request that began just before the first call turn slow.
 const HOLDING_MIN: Duration = SLOW_AFTER.saturating_add(Duration::from_millis(250));
-const HOLDING_MAX: Duration = Duration::from_secs(5);
 
 /// The longest wait of the stop signal for the report, because a stop needs no leader.
 const REPORT_WAIT: Duration = Duration::from_millis(500);
