@@ -365,10 +365,11 @@ fn line(change: &ChangeView) -> String {
     line
 }
 
+/// Without a figure it says nothing of the length, which the sentence about visitors may estimate.
 fn downtime(seconds: Option<f64>) -> String {
     match seconds {
         Some(seconds) => format!(", downtime {seconds:.0}s"),
-        None => ", downtime unknown".to_owned(),
+        None => ", with downtime".to_owned(),
     }
 }
 
@@ -384,6 +385,14 @@ mod tests {
         };
         assert_eq!(shown(true), "Entry:\n  outcome\nNo changes\n");
         assert_eq!(shown(false), "Entry:\n  ! outcome\nNo changes\n");
+    }
+
+    #[test]
+    fn a_downtime_without_a_figure_is_not_called_unknown() {
+        let change = ChangeView { action: ReplicaAction::Recreate, ..ChangeView::default() };
+        let shown = replica_changes(&PlanView { changes: vec![change], ..PlanView::default() });
+        assert!(shown.contains("recreate  with downtime\n"), "{shown}");
+        assert!(shown.ends_with("0 unchanged, with downtime\n"), "{shown}");
     }
 
     #[test]

@@ -77,3 +77,4 @@ pub use plan::{Scenario, plan};
 pub use privilege::drop_host_claim;
 pub use project::{Home, is_on_host};
 pub use request::{Options, Request, Requester};
+pub use work::overlaps::restart_overlap_notice;

@@ -7,7 +7,7 @@ use crate::server::context::{Api, Handle};
 use crate::server::request::RequestContext;
 use crate::server::response::{ApiError, ApiResult, not_found, rfc3339, unexpected_reply};
 use crate::server::target::{Target, find_deployment};
-use jaco_api_core::restart_warnings;
+use jaco_api_core::{restart_overlap_notice, restart_warnings};
 use jaco_endpoints::PlanRestart;
 use jaco_endpoints::view::{
     CrashesView, DependencyView, PlacementView, ReplicaDetail, ReplicaRow, ReplicaState,
@@ -75,6 +75,10 @@ impl Handle for Restart {
                 started.retain(|service| !after.is_stopped(&deployment, &service.as_str().into()));
             }
             warnings = changes_to_data(&api, &deployment, &command).await?;
+            // The plan has no such notice, because a client asks a question about each of its warnings.
+            if let Ok(after) = api.preview(&command) {
+                warnings.extend(restart_overlap_notice(&state, &after, &deployment));
+            }
             Ok((command, (deployment.to_string(), started)))
         };
         let (reply, (deployment, started), Effects { work, visitors }) =

@@ -16,5 +16,10 @@ pub(super) fn advise(state: &State, reasons: &BTreeMap<NodeId, String>) -> Optio
     }
     let message = format!("A reboot is due on {}.", list(hosts));
     let advice = Advice::notice(AdviceTopic::Reboot, message);
+    // `jaco cluster reboot` refuses to reboot the host on which it runs.
+    if state.nodes.len() == 1 {
+        let text = "The only node needs no preparation, so run this on its host";
+        return Some(advice.step(text, ["sudo systemctl reboot"]));
+    }
     Some(advice.step("Reboot one host after the other", ["jaco cluster reboot --if-needed"]))
 }

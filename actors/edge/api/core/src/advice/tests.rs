@@ -69,6 +69,12 @@ fn a_host_that_wants_a_reboot_gets_a_note() {
         advice.starts_with("notice: A reboot is due on a (kernel 6.2 is installed)."),
         "{advice}"
     );
+    assert!(
+        advice.contains("sudo systemctl reboot") && !advice.contains("jaco cluster"),
+        "{advice}"
+    );
+    world.change(&["voters", "b", "c"]);
+    let advice = world.advice("reboot");
     assert!(advice.contains("jaco cluster reboot --if-needed"), "{advice}");
 }
 

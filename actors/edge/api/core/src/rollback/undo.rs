@@ -9,14 +9,15 @@ use crate::decision::{Findings, Objections};
 use crate::facts::{ConfigQuery, Facts, LayoutQuery, Need, Pull, Undecided};
 use crate::visitors::{self, Stop, Work};
 use jaco_endpoints::view::{
-    OmissionView, PlannedUndo, PreviewView, ReturningData, RollbackRequest, VisitorsView,
+    OmissionView, PlanView, PlannedUndo, PreviewView, ReplacementOrder, ReplicaAction,
+    ReturningData, RollbackRequest, VisitorsView,
 };
 use jaco_model::command::Rollback;
 use jaco_model::entity::{Instance, PartKind, RevisionRecord};
 use jaco_model::local_backup::LOCAL_TARGET;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::undo::{UndoChoice, UndoSource};
-use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, prose};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, prose};
 use jaco_state::{ReturningPart, State, WayBack, host_of};
 use std::collections::BTreeSet;
 
@@ -176,9 +177,28 @@ pub(super) fn add_to_preview(
     preview: &mut PreviewView,
 ) {
     preview.undo = Some(view(state, way, restored));
+    add_stops(state, way, &mut preview.plan);
     preview.visitors = effect_on_visitors(state, way, restored);
     for question in preview.objections.iter_mut().filter(|own| own.data_choice().is_some()) {
         question.message = format!("the data of {} returns with the code", restored.name);
+    }
+}
+
+/// Shows the replicas that stop for the switch. The plan comes from a rollback of the code alone.
+fn add_stops(state: &State, way: &WayBack, plan: &mut PlanView) {
+    for change in &mut plan.changes {
+        let stops = way.locked_services.contains(&ServiceName::new(&change.service))
+            && state.instances_of(&change.replica.as_str().into()).next().is_some();
+        if !stops || matches!(change.action, ReplicaAction::Create | ReplicaAction::Remove) {
+            continue;
+        }
+        if change.action == ReplicaAction::Keep {
+            change.action = ReplicaAction::Recreate;
+            change.reasons = vec!["data".to_owned()];
+        }
+        change.order = Some(ReplacementOrder::StopFirst);
+        change.expected_downtime_seconds = None;
+        plan.expected_downtime_seconds = None;
     }
 }
 

@@ -55,7 +55,7 @@ impl Length {
         }
     }
 
-    fn is_whole(&self) -> bool {
+    pub(super) fn is_whole(&self) -> bool {
         matches!(self, Length::Limited { is_whole: true, .. })
     }
 

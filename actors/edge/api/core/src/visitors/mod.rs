@@ -33,10 +33,14 @@ use std::sync::Arc;
 /// for an address, and not their sum.
 pub fn forecast(state: &State, spec: &DeploymentSpec, stops: &[Stop]) -> Vec<VisitorsView> {
     let mut worst: BTreeMap<String, Length> = BTreeMap::new();
+    let mut with_deadline: BTreeSet<String> = BTreeSet::new();
     for stop in stops {
         for (visited, awaited) in awaited_by_visited(state, spec, stop) {
             let length = Length::of(state, spec, stop, &awaited);
             for address in addresses(spec, &visited) {
+                if stop.has_deadline {
+                    with_deadline.insert(address.clone());
+                }
                 let joined = match worst.remove(&address) {
                     Some(earlier) => earlier.longer(length.clone()),
                     None => length.clone(),
@@ -45,20 +49,20 @@ pub fn forecast(state: &State, spec: &DeploymentSpec, stops: &[Stop]) -> Vec<Vis
             }
         }
     }
-    let mut by_length: BTreeMap<Length, Vec<String>> = BTreeMap::new();
+    let mut by_effect: BTreeMap<(Length, bool), Vec<String>> = BTreeMap::new();
     for (address, length) in worst {
-        by_length.entry(length).or_default().push(address);
+        by_effect.entry((length, with_deadline.contains(&address))).or_default().push(address);
     }
     // Below that level no stop is announced, and the proxy of an older node holds few requests.
     let is_held = state.feature_level() >= level::QUIESCED_STOPS;
-    let view = |(length, addresses): (Length, Vec<String>)| VisitorsView {
+    let view = |((length, has_deadline), addresses): ((Length, bool), Vec<String>)| VisitorsView {
         deployment: spec.name.to_string(),
         expected_seconds: length.seconds(),
         expects_errors: !is_held || length.exceeds_hold(),
-        message: wording::sentence(&addresses, &length, is_held),
+        message: wording::sentence(&addresses, &length, is_held, has_deadline),
         addresses,
     };
-    by_length.into_iter().rev().map(view).collect()
+    by_effect.into_iter().rev().map(view).collect()
 }
 
 /// Like [`forecast`], for one stop in the current revision of its deployment.

@@ -12,6 +12,8 @@ pub struct Stop {
     pub(super) deployment: DeploymentName,
     pub(super) services: BTreeSet<ServiceName>,
     pub(super) work: Work,
+    /// It switches or captures data. That has a deadline, so it does not wait for slow requests.
+    pub(super) has_deadline: bool,
 }
 
 /// The work between the stop of some services and their start.
@@ -30,7 +32,7 @@ pub enum Work {
 }
 
 impl Stop {
-    /// Returns the stop of the instances that are `stopping`.
+    /// Returns the stop of the instances that are `stopping`. Any `work` is work on their data.
     pub fn of_instances(
         state: &State,
         deployment: &DeploymentName,
@@ -43,7 +45,8 @@ impl Stop {
             let names = if stopping(instance) { &mut services } else { &mut spared };
             names.insert(instance.service.clone());
         }
-        Stop { deployment: deployment.clone(), services: &services - &spared, work }
+        let has_deadline = work != Work::None;
+        Stop { deployment: deployment.clone(), services: &services - &spared, work, has_deadline }
     }
 
     /// Returns the stop of the containers that use a group's data.
@@ -101,7 +104,12 @@ impl Stop {
                 Work::None
             };
             let services = BTreeSet::from([service.clone()]);
-            stops.push(Stop { deployment: deployment.clone(), services, work });
+            stops.push(Stop {
+                deployment: deployment.clone(),
+                services,
+                work,
+                has_deadline: false,
+            });
         }
         stops
     }

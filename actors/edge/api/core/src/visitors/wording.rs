@@ -1,14 +1,20 @@
-//! Words the effect of a stop on visitors as one sentence.
+//! Words the effect of a stop on visitors in one line.
 
 use super::length::Length;
 use jaco_model::prose;
 use jaco_model::request_hold::MAX_HOLD;
+use jaco_queries::HOLDING_MAX;
 
 /// The number of addresses that a sentence names before it counts the others.
 const NAMED_MAX: usize = 3;
 
 /// Returns the sentence for visitors of `addresses`. Without `is_held`, their requests may fail at once.
-pub(super) fn sentence(addresses: &[String], length: &Length, is_held: bool) -> String {
+pub(super) fn sentence(
+    addresses: &[String],
+    length: &Length,
+    is_held: bool,
+    has_deadline: bool,
+) -> String {
     let effect = match length {
         Length::Until(event) => format!("get errors until {event}"),
         Length::Limited { seconds, is_whole } if is_held => with_hold(*seconds, *is_whole),
@@ -17,7 +23,13 @@ pub(super) fn sentence(addresses: &[String], length: &Length, is_held: bool) -> 
             format!("may get errors for {}", about(*seconds, *is_whole))
         }
     };
-    format!("Visitors of {} {effect}.", names(addresses))
+    // The figure for work on data has an estimate in it, and one for a part says "or more".
+    let basis = if length.is_whole() && !has_deadline { ", going by the last start" } else { "" };
+    let mut text = format!("Visitors of {} {effect}{basis}.", names(addresses));
+    if has_deadline && is_held {
+        text += &format!(" Running requests can be cut after {} s.", HOLDING_MAX.as_secs());
+    }
+    text
 }
 
 fn with_hold(seconds: u64, is_whole: bool) -> String {
@@ -61,14 +73,18 @@ mod tests {
     use super::*;
 
     fn effect(seconds: u64, is_whole: bool, is_held: bool) -> String {
-        let text = sentence(&["a".to_owned()], &Length::Limited { seconds, is_whole }, is_held);
+        let length = Length::Limited { seconds, is_whole };
+        let text = sentence(&["a".to_owned()], &length, is_held, false);
         text.replace("Visitors of a ", "")
     }
 
     #[test]
     fn errors_begin_where_the_hold_ends() {
-        assert_eq!(effect(30, true, true), "wait about 30 s.");
-        assert_eq!(effect(31, true, true), "wait for 30 s, and then get errors for about 1 s.");
+        assert_eq!(effect(30, true, true), "wait about 30 s, going by the last start.");
+        assert_eq!(
+            effect(31, true, true),
+            "wait for 30 s, and then get errors for about 1 s, going by the last start."
+        );
         assert_eq!(
             effect(140, false, true),
             "wait for 30 s, and then get errors for about 2 minutes or more."
@@ -77,7 +93,10 @@ mod tests {
 
     #[test]
     fn a_cluster_that_cannot_hold_requests_promises_no_wait() {
-        assert_eq!(effect(4, true, false), "may get errors for about 4 s.");
+        assert_eq!(
+            effect(4, true, false),
+            "may get errors for about 4 s, going by the last start."
+        );
         assert_eq!(effect(0, false, false), "may get errors during the stop.");
     }
 

@@ -1,4 +1,4 @@
-//! Tells of the workers whose old and new version run at the same time in an update or a rollback.
+//! Tells of the workers that run twice for a moment in an update, a rollback or a restart.
 //!
 //! A server needs that overlap. A worker has no visitors, and one that is a scheduler may then run
 //! a task twice.
@@ -12,7 +12,7 @@ use jaco_model::command::ApplyDeployment;
 use jaco_model::database::Database;
 use jaco_model::entity::{Desired, Instance, RevisionRecord};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec, UpdateOrder, UpdatePolicy};
-use jaco_model::{ErrorCode, Fault, ServiceName, prose};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, prose};
 use jaco_queries::routed_ports;
 use jaco_state::{State, is_up_to_date, shown_state};
 
@@ -22,7 +22,7 @@ pub(crate) fn notice(facts: &Facts, command: &ApplyDeployment) -> Option<Warning
     if workers.is_empty() {
         return None;
     }
-    notice_for(workers, &state_after(facts, command).ok()?, "update")
+    notice_for(workers, &state_after(facts, command).ok()?, "version", "update")
 }
 
 /// Like [`notice`], for the rollback that restores `spec`.
@@ -36,18 +36,39 @@ pub(crate) fn rollback_notice(
         is_default(&service.rollback)
             && (is_default(&service.update) || service.update.order == UpdateOrder::StopFirst)
     };
-    notice_for(workers(before, spec, is_unasked), after, "rollback")
+    notice_for(workers(before, spec, is_unasked), after, "version", "rollback")
 }
 
-fn notice_for(mut workers: Vec<&Instance>, after: &State, change: &str) -> Option<Warning> {
+/// Returns one notice for all workers that a restart replaces start-first by default.
+pub fn restart_overlap_notice(
+    before: &State,
+    after: &State,
+    deployment: &DeploymentName,
+) -> Option<Warning> {
+    let spec = &before.current(deployment)?.spec;
+    let mut workers = workers(before, spec, |service| is_default(&service.update));
+    workers.retain(|worker| {
+        let nonce_in = |state: &State| Some(state.replicas.get(&worker.id.replica)?.restart_nonce);
+        nonce_in(before) != nonce_in(after)
+    });
+    notice_for(workers, after, "container", "restart")
+}
+
+fn notice_for(
+    mut workers: Vec<&Instance>,
+    after: &State,
+    replaced: &str,
+    change: &str,
+) -> Option<Warning> {
     workers.retain(|worker| is_replaced_start_first(after, worker));
     if workers.is_empty() {
         return None;
     }
     let message = format!(
-        "the old and the new version of {} may run at the same time in this {change}, so a scheduled \
-         task may run twice; `order: stop-first` in deploy.update_config and deploy.rollback_config \
-         prevents that, with a pause between them, and `order: start-first` accepts it",
+        "the old and the new {replaced} of {} may run at the same time in this {change}, so a \
+         scheduled task may run twice; `order: stop-first` in deploy.update_config and \
+         deploy.rollback_config prevents that, with a pause between them, and `order: start-first` \
+         accepts it",
         prose::list(workers.iter().map(|worker| &worker.service))
     );
     Some(Fault::new(ErrorCode::ValidationFailed, message).marked_as_notice())

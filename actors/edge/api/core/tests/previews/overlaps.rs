@@ -1,8 +1,9 @@
 //! An update in which the old and the new version of a worker run at the same time.
 
-use crate::world::World;
-use jaco_api_core::{Options, Scenario, plan};
+use crate::world::{World, shop};
+use jaco_api_core::{Options, Scenario, plan, restart_overlap_notice};
 use jaco_endpoints::view::{ReplacementOrder, RollbackRequest};
+use jaco_model::command::{Command, RestartTarget};
 use std::sync::Arc;
 
 const BEAT: &str = "beat: {image: 'app:1'}";
@@ -88,4 +89,18 @@ fn a_rollback_draws_one_unless_an_order_prevents_or_accepts_the_overlap() {
         warnings.retain(|warning| warning.message.contains("at the same time in this rollback"));
         assert_eq!(warnings.len(), expected, "{deploy}");
     }
+}
+
+#[test]
+fn a_restart_draws_one_for_its_target_unless_it_is_in_place() {
+    let notice = |in_place| {
+        let mut world = World::running(&format!("{BEAT}, mail: {{image: 'app:1'}}"));
+        let before = world.state.clone();
+        let target = RestartTarget::Service { deployment: shop(), service: "beat".into() };
+        world.send(Command::Restart { target, in_place }).unwrap();
+        restart_overlap_notice(&before, &world.state, &shop()).map(|notice| notice.message)
+    };
+    let message = notice(false).unwrap();
+    assert!(message.contains("of beat may run at the same time in this restart"), "{message}");
+    assert_eq!(notice(true), None);
 }

@@ -146,6 +146,12 @@ fn a_plan_has_the_data_and_the_stopped_services_also_without_the_question() {
         let undo = preview.undo.unwrap();
         assert_eq!(Vec::from_iter(undo.data.into_iter().map(|data| data.name)), ["volume data"]);
         assert_eq!(undo.stopped, ["db", "web"]);
+        for service in &undo.stopped {
+            let change = preview.plan.changes.iter().find(|own| own.service == *service).unwrap();
+            assert_eq!(change.action.as_str(), "recreate", "{service}");
+            assert_eq!(change.order.as_ref().unwrap().as_str(), "stop-first", "{service}");
+            assert_eq!(change.expected_downtime_seconds, None, "{service}");
+        }
         assert_eq!(preview.objections.len(), usize::from(!accept_switch));
     }
 }

@@ -228,7 +228,10 @@ fn the_question_says_what_the_estimate_means_for_visitors() {
     let options = Options { accept_switch: false, ..accepted() };
     assert_eq!(
         site.apply(&routed(NEW), options).unwrap_err().visitors(),
-        Some("Visitors of shop.example.com wait for 30 s, and then get errors for about 70 s.")
+        Some(
+            "Visitors of shop.example.com wait for 30 s, and then get errors for about 70 s. \
+             Running requests can be cut after 5 s."
+        )
     );
 }
 

@@ -11,6 +11,7 @@ use jaco_model::entity::Drain;
 use jaco_model::{Millis, WallMs};
 use std::sync::Arc;
 
+const FOUR_SECONDS: &str = "Visitors of shop.example.com wait about 4 s, going by the last start.";
 const NO_FIGURE: &str =
     "Visitors of shop.example.com wait for up to 30 s, and get errors if the stop lasts longer.";
 
@@ -80,13 +81,13 @@ fn an_update_of_the_database_takes_as_long_as_its_latest_start() {
         addresses: vec!["shop.example.com".into()],
         expected_seconds: Some(4),
         expects_errors: false,
-        message: "Visitors of shop.example.com wait about 4 s.".into(),
+        message: FOUR_SECONDS.into(),
     };
     assert_eq!(planned(&mut observed(4), &site(2, 1, 1)), [expected]);
 
     let slow = planned(&mut observed(150), &site(2, 1, 1));
     assert!(slow[0].expects_errors);
-    assert!(text(&slow).ends_with("wait for 30 s, and then get errors for about 2 minutes."));
+    assert!(text(&slow).contains("wait for 30 s, and then get errors for about 2 minutes,"));
 }
 
 #[test]
@@ -109,7 +110,7 @@ fn a_restart_has_the_sentence_of_an_update() {
     for in_place in [false, true] {
         let target = RestartTarget::Service { deployment: shop(), service: "db".into() };
         let views = of_command(&mut observed(4), Command::Restart { target, in_place });
-        assert_eq!(text(&views), "Visitors of shop.example.com wait about 4 s.", "{in_place}");
+        assert_eq!(text(&views), FOUR_SECONDS, "{in_place}");
     }
 }
 
@@ -136,12 +137,20 @@ fn services_that_stop_together_add_their_starts_only_along_a_dependency() {
     set_start(&mut world, "web", 3);
     set_start(&mut world, "stats", 20);
     let all = ["db", "web", "stats"];
-    assert!(of_stop(&world, &all, Work::UntilStart(Millis::secs(2))).ends_with("about 9 s."));
-    assert!(of_stop(&world, &all, Work::UntilReady(Millis::secs(20))).ends_with("about 20 s."));
+    assert!(of_stop(&world, &all, Work::UntilStart(Millis::secs(2))).contains("about 9 s."));
+    assert!(of_stop(&world, &all, Work::UntilReady(Millis::secs(20))).contains("about 20 s."));
     assert!(
         of_stop(&world, &all, Work::Unknown)
-            .ends_with("wait about 7 s or more, and get errors if the stop lasts over 30 s.")
+            .contains("wait about 7 s or more, and get errors if the stop lasts over 30 s.")
     );
+}
+
+#[test]
+fn only_work_on_data_says_that_it_cuts_requests() {
+    let world = observed(4);
+    let switch = of_stop(&world, &["db"], Work::Unknown);
+    assert!(switch.ends_with(" Running requests can be cut after 5 s."), "{switch}");
+    assert_eq!(of_stop(&world, &["db"], Work::None), FOUR_SECONDS);
 }
 
 #[test]
