@@ -42,7 +42,11 @@ impl ClusterSite {
 
     /// Deploys and installs the site, with a database of this size.
     pub fn open(&mut self, c: &Cluster, megabytes: u64) -> Result<()> {
+        // The last release would spread the data over two nodes, and then refuse the project's keys.
+        let spare = c.node(0).name();
+        succeed(c, &["node", "cordon", spare])?;
         self.apply(c, &[])?;
+        succeed(c, &["node", "uncordon", spare])?;
         self.site.install(&|service| locate(c, service), megabytes)
     }
 
