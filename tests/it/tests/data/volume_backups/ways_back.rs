@@ -66,7 +66,7 @@ fn the_agent_that_marks_a_promoted_copy_starts_before_the_services_stop() -> Res
         until_true("the end of the restore's agents", TIMEOUT, || Ok(markers().is_empty()))?;
 
         let begun = node.ok(&["--yes", "promote", "shop/", "--copy", "0", "--detach"])?;
-        let id = begun["id"].as_u64().context("no id")?;
+        let id = begun[0]["id"].as_u64().with_context(|| format!("no id in {begun:#}"))?;
         moves::await_phase(node, id, "stopping")?;
         let marker = markers().pop().context("no agent waits to mark the copies")?;
         // The switch waits for this very agent, and so has started no other.
